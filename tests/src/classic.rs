@@ -154,7 +154,8 @@ pub async fn java(
         }
     }
     let home = Scratch::new();
-    let own = ["user.home", "java.io.tmpdir"].map(|it| format!("{it}={}", home.path().display()));
+    let own = ["user.home", "java.io.tmpdir"]
+        .map(|property| format!("{property}={}", home.path().display()));
     let properties = properties.iter().copied().chain(own.iter().map(String::as_str));
     let properties: Vec<String> = properties.map(|property| format!("-D{property}")).collect();
     let mut arguments = environment.to_vec();

@@ -28,7 +28,9 @@ fn checksum(path: &Path) -> u32 {
         return crc32fast::hash(&fs::read(path).expect("a source file"));
     };
     let paths = entries.map(|entry| entry.expect("a directory entry").path());
-    paths.filter(|it| !it.ends_with("target")).fold(0, |sum, it| sum.wrapping_add(checksum(&it)))
+    paths
+        .filter(|path| !path.ends_with("target"))
+        .fold(0, |sum, path| sum.wrapping_add(checksum(&path)))
 }
 
 /// Runs a step of an installation.

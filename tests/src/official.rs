@@ -173,7 +173,8 @@ fn build_java(sources: &Path, directory: PathBuf) -> PathBuf {
 }
 
 pub(crate) fn build_go(sources: &Path, directory: PathBuf) -> PathBuf {
-    let module = sources.ancestors().find(|it| it.join("go.mod").exists()).expect("a Go module");
+    let module =
+        sources.ancestors().find(|parent| parent.join("go.mod").exists()).expect("a Go module");
     let mut build = Command::new("go");
     build.args(["build", "-o"]).arg(directory.join("client")).arg(".").current_dir(sources);
     build.env("CGO_ENABLED", "0");

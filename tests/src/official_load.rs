@@ -55,9 +55,9 @@ impl Load {
     /// deletes unread messages too, so a test that fills the log must not outrun the consumer.
     pub async fn catches_up(&self) {
         let bodies =
-            |client: &Official, event| client.of(event).into_iter().filter_map(|it| it.body);
+            |client: &Official, event| client.of(event).into_iter().filter_map(|line| line.body);
         let sent: HashSet<String> =
-            self.producers.iter().flat_map(|it| bodies(it, "sent")).collect();
+            self.producers.iter().flat_map(|producer| bodies(producer, "sent")).collect();
         eventually("the consumer catches up", TIMEOUT, async || {
             let received = bodies(&self.consumer, "received").collect();
             match sent.difference(&received).count() {

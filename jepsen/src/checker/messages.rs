@@ -125,7 +125,8 @@ type Places<'a> = BTreeMap<Sequence<'a>, BTreeMap<u64, Message>>;
 type Sequence<'a> = (Key, Option<&'a str>);
 
 fn sequence<'a>(ctx: &'a CheckContext<'_>, key: Key, id: Message) -> Sequence<'a> {
-    let is_lite = ctx.plan.keys.get(key as usize).is_some_and(|it| it.topic.starts_with(LITE));
+    let is_lite =
+        ctx.plan.keys.get(key as usize).is_some_and(|queue| queue.topic.starts_with(LITE));
     let sent = ctx.sends.by_id.get(&id).filter(|_| is_lite);
     (key, sent.and_then(|sent| sent.message_group.as_deref()))
 }

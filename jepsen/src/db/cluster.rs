@@ -163,7 +163,7 @@ impl Cluster {
             let node = broker(layout, self.switch, machine, &config)?;
             let seeds = voters.iter().filter(|(name, _)| name == broker_name);
             let seeds: Vec<SocketAddr> =
-                seeds.map(|(_, it)| (it.address, RAFT_PORT).into()).collect();
+                seeds.map(|(_, voter)| (voter.address, RAFT_PORT).into()).collect();
             let join = arguments::join(&seeds, (node.address, RAFT_PORT).into());
             node.become_another(0, config.arguments(0, node.client, &node.disk()?.data(), join));
             node.set_prefix(self.switch.on(machine));

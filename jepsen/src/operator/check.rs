@@ -154,7 +154,9 @@ impl<'a> Facts<'a> {
                         *verdict.actions.entry(*action).or_default() += 1;
                     }
                     if !matches!(outcome, Outcome::Refused(_)) {
-                        facts.deleted.extend(deletes.iter().map(|it| (it.topic, it.broker)));
+                        facts
+                            .deleted
+                            .extend(deletes.iter().map(|delete| (delete.topic, delete.broker)));
                     }
                 }
                 Event::Panic { node, line } => verdict.add(Kind::Panic, node, vec![line.clone()]),
@@ -171,7 +173,8 @@ impl<'a> Facts<'a> {
     /// Whether every known copy of the message was on a broker group that lost its topic.
     fn is_deleted(&self, sent: &Sent) -> bool {
         self.brokers.get(&sent.id).is_some_and(|brokers| {
-            !brokers.is_empty() && brokers.iter().all(|it| self.deleted.contains(&(sent.topic, it)))
+            !brokers.is_empty()
+                && brokers.iter().all(|broker| self.deleted.contains(&(sent.topic, broker)))
         })
     }
 
@@ -190,7 +193,7 @@ impl<'a> Facts<'a> {
         match mode {
             // A deletion that is not forced waits for these.
             Mode::Pop | Mode::Ordered | Mode::Clustering | Mode::Orderly { .. } => {
-                progress.started_ms.is_some_and(|it| it < sent.began_ms)
+                progress.started_ms.is_some_and(|started_ms| started_ms < sent.began_ms)
             }
             // The brokers do not know how far these have read.
             Mode::Broadcast(_) | Mode::FinalRead => !self.is_deleted(sent),
@@ -253,7 +256,7 @@ pub(super) fn check(history: &[Line], required: &[Action]) -> Verdict {
             verdict.doubt(format!("no {action:?} succeeded"));
         }
     }
-    if required.contains(&Action::Retire) && !facts.sent.iter().any(|it| facts.is_deleted(it)) {
+    if required.contains(&Action::Retire) && !facts.sent.iter().any(|sent| facts.is_deleted(sent)) {
         verdict.doubt("no message was read from the retired broker group".to_owned());
     }
     verdict

@@ -38,7 +38,7 @@ impl Client {
             let queues = queues.iter().filter(|queue| allowed.contains(&queue.permission()));
             let queue = |queue: &v2::MessageQueue| Queue {
                 topic: topic.to_owned(),
-                broker: queue.broker.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
+                broker: queue.broker.as_ref().map(|broker| broker.name.clone()).unwrap_or_default(),
                 id: queue.id.cast_unsigned(),
             };
             queues.map(queue).collect()
@@ -100,6 +100,7 @@ pub(super) fn message_queue(queue: &Queue) -> v2::MessageQueue {
 }
 
 pub(super) fn identify(received: &[v2::Message]) -> Pulled {
-    let messages: Vec<_> = received.iter().filter_map(|it| body::message(&it.body)).collect();
+    let messages: Vec<_> =
+        received.iter().filter_map(|message| body::message(&message.body)).collect();
     Pulled { corrupt: received.len() - messages.len(), messages, ..Pulled::default() }
 }

@@ -56,8 +56,8 @@ impl Producer {
     async fn send_nth(&mut self, nth: u32, body_bytes: usize, history: &History) -> bool {
         if self.route.as_ref().is_none_or(|(_, since)| since.elapsed() > ROUTE_LIFETIME) {
             let since = Instant::now();
-            let route = self.client.route(self.topic).await.ok();
-            self.route = route.map(|it| (it.writable, since)).filter(|it| !it.0.is_empty());
+            let writable = self.client.route(self.topic).await.ok().map(|route| route.writable);
+            self.route = writable.filter(|queues| !queues.is_empty()).map(|queues| (queues, since));
         }
         let Some((queues, _)) = &self.route else { return false };
         self.sends += 1;

@@ -106,14 +106,14 @@ pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> R
     second.start();
 
     let history = &History::new();
-    let mqadmin_at = |it: &Member| Mqadmin {
+    let mqadmin_at = |nameserver: &Member| Mqadmin {
         program: layout.programs.join("mqadmin"),
-        nameserver: it.client,
+        nameserver: nameserver.client,
         history,
     };
     let mqadmin = mqadmin_at(&cluster.nameservers[0]);
     let voters: Vec<_> =
-        cluster.nodes.iter().map(|it| (FIRST, it)).chain([(SECOND, &second)]).collect();
+        cluster.nodes.iter().map(|node| (FIRST, node)).chain([(SECOND, &second)]).collect();
     let standbys = (options.has(Nemesis::Regions) || options.has(Nemesis::Mixed))
         .then(|| cluster.second_region(&layout, &voters))
         .transpose()?;
@@ -323,7 +323,8 @@ impl Session<'_> {
 
     /// Waits until the initial consumer groups have their positions, then fills the archive.
     async fn prepare(&self) {
-        let initial = CONSUMERS.iter().filter(|it| [ONLINE, Presence::Offline].contains(&it.3));
+        let initial =
+            CONSUMERS.iter().filter(|consumer| [ONLINE, Presence::Offline].contains(&consumer.3));
         let started = || {
             let lines = self.history.lines();
             lines.iter().filter(|line| matches!(line.event, Event::Started { .. })).count()

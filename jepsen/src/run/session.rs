@@ -435,7 +435,9 @@ impl Session<'_> {
             let classic = || remoting.as_ref().map(|state| Remoting::new(state, "listener"));
             let rpcs = points.iter().map(|(_, rpc)| rpc.clone());
             match classic() {
-                Some(it) => listening.spawn(it.listen(rpcs.map(|rpc| rpc.address()).collect())),
+                Some(client) => {
+                    listening.spawn(client.listen(rpcs.map(|rpc| rpc.address()).collect()))
+                }
                 None => listening.spawn(listen(rpcs.collect(), vec!["txn-0".to_owned()], checks)),
             };
             let inbox = Arc::new(Mutex::new(inbox));

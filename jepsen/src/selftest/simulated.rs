@@ -70,9 +70,13 @@ pub(super) fn find(config: &Place, bug: &'static Simulated) -> Result<Found> {
         found.seeds += 1;
         let (code, stdout) = simulate(found.seeds, Some(bug.name))?;
         found.is_broken = ![VALID, INVALID, UNKNOWN].contains(&code);
-        let shown = stdout.lines().find_map(|line| line.split_once(": INVALID: ")).map(|it| it.1);
-        let shown = shown.filter(|it| code == INVALID && bug.shows.iter().any(|w| it.contains(w)));
-        found.shown = shown.map(|it| it.split(" (").next().unwrap_or(it).to_owned());
+        let shown = stdout
+            .lines()
+            .find_map(|line| line.split_once(": INVALID: "))
+            .map(|(_, reason)| reason);
+        let shown =
+            shown.filter(|reason| code == INVALID && bug.shows.iter().any(|w| reason.contains(w)));
+        found.shown = shown.map(|reason| reason.split(" (").next().unwrap_or(reason).to_owned());
     }
     if found.shown.is_some() && config.controls {
         found.right_without = Some(simulate(found.seeds, None)?.0 == VALID);

@@ -115,7 +115,8 @@ impl Deliveries {
     pub(crate) fn released(&self, granted: &Granted, id: Message) {
         let mut inner = self.lock();
         let leases = inner.leases.entry(self.lease_key(granted, id)).or_default();
-        leases.retain(|it| (it.offset, it.delivery) != (granted.offset.0, granted.delivery));
+        leases
+            .retain(|lease| (lease.offset, lease.delivery) != (granted.offset.0, granted.delivery));
     }
 
     /// Records the start of an ack, which may unblock the next message of a message group.
@@ -157,7 +158,9 @@ impl Deliveries {
             (*start..*start + serials.len() as u64).map(|offset| (*queue, offset))
         });
         let inner = self.lock();
-        if let Some((queue, offset)) = positions.find(|it| !inner.attempted.contains(it)) {
+        if let Some((queue, offset)) =
+            positions.find(|position| !inner.attempted.contains(position))
+        {
             let violation =
                 format!("{}: {offset} of queue {queue} is consumed without an ack", self.name);
             self.journal.violated(violation);

@@ -179,7 +179,10 @@ impl Operator {
         let settled = self.world.replicas.settled_members(&machines);
         let healthy = settled.is_some_and(|members| members.nodes().is_subset(&free));
         let changes = machines.iter().filter_map(|node| node.running()?.group?.replication());
-        if !healthy || view.voters.len() < 3 || changes.into_iter().any(|it| it.change.is_some()) {
+        if !healthy
+            || view.voters.len() < 3
+            || changes.into_iter().any(|replication| replication.change.is_some())
+        {
             return false;
         }
         let lost = view.members.nodes().iter().copied().choose(&mut self.random);

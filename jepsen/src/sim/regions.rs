@@ -79,7 +79,8 @@ impl Failover {
             self.standbys.iter().filter(|node| !is_superseded(node)).map(state).collect();
         let ends: BTreeSet<_> = active
             .iter()
-            .map(|it| it.filter(|it| it.0 == Standing::Active).map(|it| it.1))
+            .map(|state| state.filter(|(standing, _)| *standing == Standing::Active))
+            .map(|state| state.map(|(_, last)| last))
             .collect();
         self.old.iter().all(is_superseded)
             && 2 * active.len() > self.standbys.len()

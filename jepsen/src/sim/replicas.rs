@@ -265,7 +265,8 @@ impl Replicas {
             && status.committed <= status.last;
         if !ordered && status.applied.is_some() {
             let raft::Status { purged, applied, committed, last, .. } = status;
-            let indexes = [purged, applied, committed, last].map(|index| index.map(|it| it.0));
+            let indexes =
+                [purged, applied, committed, last].map(|index| index.map(|index| index.0));
             let order = "purged <= applied <= committed <= last";
             self.journal.violated(format_args!("node {node} violates {order}: {indexes:?}"));
         }

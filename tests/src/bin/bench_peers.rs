@@ -140,7 +140,9 @@ impl Load {
         }
         latencies.sort_unstable();
         let [p50_ms, p99_ms] = [50, 99].map(|percent: usize| {
-            latencies.get(latencies.len() * percent / 100).map_or(0.0, |it| it.as_secs_f64() * 1e3)
+            latencies
+                .get(latencies.len() * percent / 100)
+                .map_or(0.0, |latency| latency.as_secs_f64() * 1e3)
         });
         Ok(json!({ "messages": messages, "seconds": seconds, "p50_ms": p50_ms, "p99_ms": p99_ms }))
     }

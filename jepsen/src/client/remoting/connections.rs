@@ -77,7 +77,7 @@ impl Connections {
     }
 
     pub(super) async fn get(&self, at: SocketAddr) -> Result<Arc<Connection>, Failure> {
-        if let Some(open) = lock(&self.open).get(&at).filter(|it| lock(&it.awaited).is_some()) {
+        if let Some(open) = lock(&self.open).get(&at).filter(|open| lock(&open.awaited).is_some()) {
             return Ok(Arc::clone(open));
         }
         let opened = timeout(CONNECT_TIMEOUT, Connection::open(at, self.checks.clone())).await;

@@ -63,7 +63,8 @@ impl Remoting {
         }
         // The holder may be this client. A lock stays in doubt after the unlock, because its
         // request may still arrive.
-        let suspects: Vec<&Lock> = self.locks.in_doubt.iter().filter(|it| it.key == key).collect();
+        let suspects: Vec<&Lock> =
+            self.locks.in_doubt.iter().filter(|lock| lock.key == key).collect();
         if !suspects.is_empty() {
             let suspect = suspects[rand::random_range(0..suspects.len())];
             self.connections.ok(at, self.lock_request(UNLOCK, group, suspect)).await?;

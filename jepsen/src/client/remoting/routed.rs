@@ -130,16 +130,17 @@ impl Routed {
         let response = self.connections.ok(self.nameserver, request).await?;
         let data: RouteData =
             serde_json::from_slice(&response.body).map_err(|_| malformed("route"))?;
-        let master = |it: BrokerData| Some((it.broker_name, *it.broker_addrs.get(&0)?));
+        let master = |broker: BrokerData| Some((broker.broker_name, *broker.broker_addrs.get(&0)?));
         self.masters = data.broker_datas.into_iter().filter_map(master).collect();
         let mut route = Route::default();
-        for it in data.queue_datas {
-            let queue = |id| Queue { topic: topic.to_owned(), broker: it.broker_name.clone(), id };
-            if it.perm & READ != 0 {
-                route.readable.extend((0..it.read_queue_nums).map(queue));
+        for queues in data.queue_datas {
+            let queue =
+                |id| Queue { topic: topic.to_owned(), broker: queues.broker_name.clone(), id };
+            if queues.perm & READ != 0 {
+                route.readable.extend((0..queues.read_queue_nums).map(queue));
             }
-            if it.perm & WRITE != 0 {
-                route.writable.extend((0..it.write_queue_nums).map(queue));
+            if queues.perm & WRITE != 0 {
+                route.writable.extend((0..queues.write_queue_nums).map(queue));
             }
         }
         Ok(route)

@@ -48,7 +48,10 @@ fn after(edit: impl Fn(&mut Event)) -> (Validity, Vec<(Kind, String)>) {
     let mut history = valid_history();
     history.iter_mut().for_each(|line| edit(&mut line.event));
     let verdict = check(&history, &[Action::Retire]);
-    (verdict.valid, verdict.anomalies.into_iter().map(|it| (it.kind, it.subject)).collect())
+    (
+        verdict.valid,
+        verdict.anomalies.into_iter().map(|anomaly| (anomaly.kind, anomaly.subject)).collect(),
+    )
 }
 
 fn withhold<'a>(groups: &'a [&str], id: Message) -> impl Fn(&mut Event) + 'a {
@@ -56,7 +59,7 @@ fn withhold<'a>(groups: &'a [&str], id: Message) -> impl Fn(&mut Event) + 'a {
         if let Event::Delivered { group, ids, .. } = event
             && groups.contains(&group.as_str())
         {
-            ids.retain(|it| *it != id);
+            ids.retain(|delivered| *delivered != id);
         }
     }
 }
@@ -190,6 +193,6 @@ fn a_repeated_send_is_stored_once() {
     let event =
         Event::Delivered { group: "final".into(), broker: None, ids: vec![KEPT], corrupt: 0 };
     history.push(Line { ms: STARTED_MS, event });
-    let kinds: Vec<_> = check(&history, &[]).anomalies.iter().map(|it| it.kind).collect();
+    let kinds: Vec<_> = check(&history, &[]).anomalies.iter().map(|anomaly| anomaly.kind).collect();
     assert_eq!(kinds, [Kind::Duplicate]);
 }

@@ -59,7 +59,9 @@ async fn rates(plan: Plan, table: &mut Table) -> Result<()> {
     for (label, flags) in LOADS {
         let rate = async |topic: &str| {
             let line = format!("produce --topic {topic} --duration {} {flags}", plan.duration());
-            load::figure(&cluster, &Vec::from_iter(line.split(' '))).await.map(|it| it.per_second)
+            load::figure(&cluster, &Vec::from_iter(line.split(' ')))
+                .await
+                .map(|figure| figure.per_second)
         };
         let mut pairs = Vec::new();
         for _ in 0..PAIRS {

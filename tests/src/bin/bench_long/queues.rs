@@ -78,7 +78,10 @@ async fn use_every_queue(config: ClientConfig, number: u64) -> Result<()> {
     while left > 0 {
         let messages = consumer.receive(left, Duration::from_secs(60)).await?;
         ensure!(!messages.is_empty(), "{left} messages of {topic} are missing");
-        ensure!(messages.iter().all(|it| it.offset() == 0), "a queue of {topic} was left out");
+        ensure!(
+            messages.iter().all(|message| message.offset() == 0),
+            "a queue of {topic} was left out"
+        );
         consumer.ack_all(&messages).await.into_iter().try_for_each(|acked| acked)?;
         left -= messages.len();
     }

@@ -99,7 +99,8 @@ impl Topic {
                 let entries = vec![ack_entry(&self.receive(calls).await?)];
                 let status =
                     calls.rpc.ack(&self.group, &self.name, entries).await?.remove(0).status;
-                self.pending.take_if(|_| status.is_some_and(|it| it.code() == v2::Code::Ok));
+                self.pending
+                    .take_if(|_| status.is_some_and(|status| status.code() == v2::Code::Ok));
             }
         }
         ensure!(self.pending.is_none(), "{} refuses an acknowledgement", self.name);
