@@ -99,10 +99,7 @@ impl ClusterBuilder {
 
     /// Configures all processes without starting them.
     pub async fn lay_out(self) -> Cluster {
-        let permit = match self.alone {
-            true => alone().await,
-            false => slots::shared().await,
-        };
+        let permit = if self.alone { alone().await } else { slots::shared().await };
         Cluster::new(self, permit)
     }
 
@@ -174,9 +171,12 @@ impl Cluster {
             plan.network.as_ref().map_or_else(Host::reserve, |network| Host::at(network.test()));
         let scratch = Scratch::new();
         let path = |name: String| scratch.path().join(name);
-        let ports = |count: usize| match plan.shared_ports {
-            true => host.shared_port(count),
-            false => (0..count).map(|_| host.free_port()).collect(),
+        let ports = |count: usize| {
+            if plan.shared_ports {
+                host.shared_port(count)
+            } else {
+                (0..count).map(|_| host.free_port()).collect()
+            }
         };
         let nameservers: Vec<NameServer> = ports(plan.nameservers)
             .into_iter()

@@ -71,22 +71,33 @@ pub struct Recovery {
 /// The bound on the gap that a fault causes, in ms, if there is one.
 fn allowed(band: &FaultInterval) -> Option<u64> {
     let is = |name: &str| band.class == name || band.class.starts_with(&format!("{name}-"));
-    match band.leader {
+    let is_any = |names: &[&str]| names.iter().any(|name| is(name));
+
+    if band.majority {
         // Measured from the heal, when all nodes are back.
-        _ if band.majority => Some(ELECTION_MS),
-        true if is("kill") || is("moment") => Some(1_500),
-        true if is("pause") || is("part") || is("stale") => Some(3_500),
-        true if is("restart") || is("transfer") || is("upgrade") => Some(200),
-        true if is("fsfreeze") => Some(6_000),
+        return Some(ELECTION_MS);
+    }
+
+    if !band.leader {
+        // `ns` is included because brokers and connected clients do not need the NameServers.
+        let is_bounded = is_any(&["kill", "pause", "part", "restart", "fsfreeze", "slow", "ns"]);
+        return is_bounded.then_some(500);
+    }
+
+    if is_any(&["kill", "moment"]) {
+        Some(1_500)
+    } else if is_any(&["pause", "part", "stale"]) {
+        Some(3_500)
+    } else if is_any(&["restart", "transfer", "upgrade"]) {
+        Some(200)
+    } else if is("fsfreeze") {
+        Some(6_000)
+    } else if ENDS_LEADERS.iter().any(|class| is(class)) {
         // A new leader must be elected.
-        true if ENDS_LEADERS.iter().any(|class| is(class)) => Some(ELECTION_MS),
+        Some(ELECTION_MS)
+    } else {
         // The leader may stay, with a slow or full disk.
-        true => None,
-        false if is("kill") || is("pause") || is("part") || is("restart") => Some(500),
-        false if is("fsfreeze") || is("slow") => Some(500),
-        // Brokers and connected clients do not need the NameServers.
-        false if is("ns") => Some(500),
-        false => None,
+        None
     }
 }
 

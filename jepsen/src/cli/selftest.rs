@@ -49,9 +49,12 @@ pub(super) fn run(args: &Selftest) -> Result<u8> {
         );
         return Ok(USAGE);
     }
-    let wanted = |name: &str| match args.fast {
-        true => FAST.contains(&name),
-        false => args.names.is_empty() || args.names.iter().any(|wanted| wanted == name),
+    let wanted = |name: &str| {
+        if args.fast {
+            FAST.contains(&name)
+        } else {
+            args.names.is_empty() || args.names.iter().any(|wanted| wanted == name)
+        }
     };
     let config = Place {
         bin: args.bin.clone(),
@@ -82,9 +85,10 @@ fn conclude(config: &Place, wanted: &dyn Fn(&str) -> bool, json: bool) -> Result
     let file = config.store.join("selftest.json");
     fs::write(&file, serde_json::to_string_pretty(&results)?)
         .with_context(|| file.display().to_string())?;
-    match json {
-        true => println!("{results}"),
-        false => println!("{}", report.table()),
+    if json {
+        println!("{results}");
+    } else {
+        println!("{}", report.table());
     }
     let (passed, failed) = report.counts();
     println!("{passed} passed, {failed} failed, 0 skipped");

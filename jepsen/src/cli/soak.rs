@@ -191,9 +191,10 @@ pub(super) fn soak(campaign: &Campaign, minutes: u64, resume: bool) -> Result<u8
     if let Some(code) = campaign.unmet_needs(&repeatable().collect::<Vec<_>>())? {
         return Ok(code);
     }
-    let (mut checkpoint, mut done) = match resume {
-        true => Checkpoint::resume(&campaign.store)?,
-        false => (Checkpoint::create(&campaign.store)?, Vec::new()),
+    let (mut checkpoint, mut done) = if resume {
+        Checkpoint::resume(&campaign.store)?
+    } else {
+        (Checkpoint::create(&campaign.store)?, Vec::new())
     };
     let mut random = seeds(campaign);
     let began = Instant::now();

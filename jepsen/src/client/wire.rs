@@ -495,10 +495,8 @@ impl Wire {
 
     /// The client type of a group's members.
     fn kind(&self, group: &str) -> v2::ClientType {
-        match self.known.pulling.iter().any(|pulling| pulling == group) {
-            true => v2::ClientType::PullConsumer,
-            false => v2::ClientType::SimpleConsumer,
-        }
+        let pulls = self.known.pulling.iter().any(|pulling| pulling == group);
+        if pulls { v2::ClientType::PullConsumer } else { v2::ClientType::SimpleConsumer }
     }
 
     async fn change_member(

@@ -285,14 +285,12 @@ fn peers(switch: Switch, ids: RangeInclusive<u8>) -> String {
 fn broker(layout: &ClusterConfig, switch: Switch, id: u8, config: &BrokerConfig) -> Result<Member> {
     let client = SocketAddr::from((switch.address(id), CLIENT_PORT));
     let name = format!("n{id}");
-    let disk = match layout.own_disks {
-        true => Disk::image(&layout.scratch, &name, DISK_MIB),
-        false => Disk::directory(layout.scratch.join(&name)),
+    let disk = if layout.own_disks {
+        Disk::image(&layout.scratch, &name, DISK_MIB)
+    } else {
+        Disk::directory(layout.scratch.join(&name))
     };
-    let disk = match layout.torn_disks {
-        true => disk.and_then(Disk::with_torn_writes),
-        false => disk,
-    };
+    let disk = if layout.torn_disks { disk.and_then(Disk::with_torn_writes) } else { disk };
     let disk = disk.with_context(|| format!("failed to create the disk of {name}"))?;
     let bootstrap = arguments::bootstrap(&config.peers);
     let arguments = config.arguments(id.into(), client, &disk.data(), bootstrap);

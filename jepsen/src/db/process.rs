@@ -85,10 +85,9 @@ impl Process {
         let log = OpenOptions::new().create(true).append(true).open(&self.log).expect("a log file");
         let errors = log.try_clone().expect("a second handle to the log");
         let is_fault = |argument: &OsString| argument.as_encoded_bytes().starts_with(b"fault.");
-        let program = match self.arguments.iter().chain(&self.extra).any(is_fault) {
-            true => with_fault_hooks(&self.program),
-            false => self.program.clone(),
-        };
+        let injects_faults = self.arguments.iter().chain(&self.extra).any(is_fault);
+        let program =
+            if injects_faults { with_fault_hooks(&self.program) } else { self.program.clone() };
         let mut command = match self.prefix.split_first() {
             None => Command::new(&program),
             Some((first, rest)) => {

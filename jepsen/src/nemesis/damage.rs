@@ -132,9 +132,10 @@ fn choose(
     let log = data.join("raft/log");
     let state = data.join("state");
     let inside = |path: PathBuf| {
-        let at = match truncates || HEADER_FLIP_SHARE < fraction {
-            true => offset_at(written(&path)?, SEGMENT_HEADER, fraction),
-            false => offset_at(HEADER_FIELDS, 0, fraction / HEADER_FLIP_SHARE),
+        let at = if truncates || HEADER_FLIP_SHARE < fraction {
+            offset_at(written(&path)?, SEGMENT_HEADER, fraction)
+        } else {
+            offset_at(HEADER_FIELDS, 0, fraction / HEADER_FLIP_SHARE)
         };
         Ok(at.map(|at| (path, at)))
     };

@@ -106,9 +106,11 @@ impl Active<'_> {
         let leader = self.leader().await;
         let mut budget = self.budget.lock().await;
         let impaired = budget.impaired();
-        let corruptible = match damage::is_corruption(class) && !self.tools.beyond_model {
-            true => damage::corruptible(nodes, self.tools.seed),
-            false => (0..nodes).collect(),
+        let limits_corruption = damage::is_corruption(class) && !self.tools.beyond_model;
+        let corruptible = if limits_corruption {
+            damage::corruptible(nodes, self.tools.seed)
+        } else {
+            (0..nodes).collect()
         };
         let mut victims = Victims::default();
         let nameservers = self.tools.cluster.nameservers.len();

@@ -23,9 +23,10 @@ pub fn command(program: &str) -> Command {
 /// The arguments of `unshare` for new network and mount namespaces, as root or as any other user.
 #[must_use]
 pub fn unshare_arguments() -> &'static [&'static str] {
-    match geteuid().is_root() {
-        true => &["--net", "--mount"],
-        false => &["--net", "--mount", "--user", "--map-root-user"],
+    if geteuid().is_root() {
+        &["--net", "--mount"]
+    } else {
+        &["--net", "--mount", "--user", "--map-root-user"]
     }
 }
 

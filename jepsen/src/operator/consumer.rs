@@ -213,10 +213,8 @@ impl<'a> Consumer<'a> {
 
         let mut total = 0;
         for _ in 0..MAX_BATCHES {
-            let count = match self.mode.pops() {
-                true => self.pop(queue).await?,
-                false => self.pull(queue).await?,
-            };
+            let count =
+                if self.mode.pops() { self.pop(queue).await? } else { self.pull(queue).await? };
             total += count;
             if count == 0 {
                 break;

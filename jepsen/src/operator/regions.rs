@@ -54,9 +54,12 @@ impl Region<'_> {
     /// Waits until every broker is ready or, if `is_superseded`, says that it is not.
     pub(super) async fn settled(&self, is_superseded: bool) -> Result<()> {
         let since = Instant::now();
-        let is_settled = |node: &&Member| match is_superseded {
-            true => node.has_said_since("has superseded this replica", "joins as a standby"),
-            false => node.is_ready(),
+        let is_settled = |node: &&Member| {
+            if is_superseded {
+                node.has_said_since("has superseded this replica", "joins as a standby")
+            } else {
+                node.is_ready()
+            }
         };
         while !self.brokers.iter().all(is_settled) {
             ensure!(

@@ -254,9 +254,10 @@ impl Session<'_> {
     async fn produce(&self) {
         let repeats = self.options.has(Nemesis::Placement);
         let of_both = |topic| [(topic, Protocol::Grpc), (topic, Protocol::Remoting)];
-        let kinds = match repeats {
-            true => [&[(LEDGER, Protocol::Grpc); MESSAGE_GROUPS][..], &of_both(EVENTS)].concat(),
-            false => [ORDERS, PAYMENTS].map(of_both).concat(),
+        let kinds = if repeats {
+            [&[(LEDGER, Protocol::Grpc); MESSAGE_GROUPS][..], &of_both(EVENTS)].concat()
+        } else {
+            [ORDERS, PAYMENTS].map(of_both).concat()
         };
         let producers = (1..).zip(&kinds).map(async |(number, (topic, protocol))| {
             let mut producer = Producer::new(number, topic, *protocol, self.nameserver);
@@ -275,10 +276,12 @@ impl Session<'_> {
     async fn consume(&self) {
         let final_reads =
             TOPICS.map(|topic| ("final", topic, Mode::FinalRead, Presence::From(Stage::Draining)));
-        let groups = match self.options.has(Nemesis::Placement) {
-            true => PLACEMENT_CONSUMERS.to_vec(),
-            false if self.regions.is_some() => REGION_CONSUMERS.to_vec(),
-            false => [&CONSUMERS[..], &final_reads].concat(),
+        let groups = if self.options.has(Nemesis::Placement) {
+            PLACEMENT_CONSUMERS.to_vec()
+        } else if self.regions.is_some() {
+            REGION_CONSUMERS.to_vec()
+        } else {
+            [&CONSUMERS[..], &final_reads].concat()
         };
         let consumers = groups.into_iter().map(|(name, topic, mode, when)| {
             let group = format!("{topic}-{name}");

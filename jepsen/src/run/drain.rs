@@ -128,12 +128,13 @@ impl FinalPhase {
 
     async fn read_one(&self, index: usize, key: Key, end: u64) -> bool {
         let nth = 1_000 + u64::from(key) * 100 + index as u64;
-        let mut next = match self.expires {
-            true => match self.retry(nth, Some(index), Call::MinOffset { key }).await {
+        let mut next = if self.expires {
+            match self.retry(nth, Some(index), Call::MinOffset { key }).await {
                 Some(Response::MinOffset { offset }) => offset,
                 _ => return false,
-            },
-            false => 0,
+            }
+        } else {
+            0
         };
         while next <= end {
             let call = Call::Poll { key, from: Some(next), group: None };

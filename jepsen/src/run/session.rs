@@ -141,9 +141,10 @@ impl Session<'_> {
         let clients = self.clients(spec, &plan, (&cluster, &watch), &recorder);
         let faults = async {
             let began = Instant::now();
-            let done = match scenarios.is_empty() {
-                true => nemesis::run(&tools, &schedule).await,
-                false => nemesis::play(&tools, &scenarios).await,
+            let done = if scenarios.is_empty() {
+                nemesis::run(&tools, &schedule).await
+            } else {
+                nemesis::play(&tools, &scenarios).await
             };
             let rest = Duration::from_secs(self.options.time).saturating_sub(began.elapsed());
             tokio::time::sleep(rest).await;
@@ -187,9 +188,10 @@ impl Session<'_> {
     fn cluster(&self, classes: &[Class]) -> Result<(Cluster, Option<ClockFiles>, Vec<Memory>)> {
         let scratch = scratch(&self.options.disks, self.run);
         let needs = |need| classes.iter().any(|class| class.need() == need);
-        let clocks = match needs(Need::Clock) {
-            true => Some(ClockFiles::create(&scratch, self.options.nodes)?),
-            false => None,
+        let clocks = if needs(Need::Clock) {
+            Some(ClockFiles::create(&scratch, self.options.nodes)?)
+        } else {
+            None
         };
         let clocked = clocks.as_ref().map(ClockFiles::environment).transpose()?;
         let mut environment = clocked.unwrap_or_else(|| vec![vec![]; self.options.nodes.into()]);

@@ -102,12 +102,10 @@ impl Report {
             found if found.right_without == Some(false) => INVALID,
             _ => VALID,
         }));
-        match missed {
-            true => INVALID,
-            false => {
-                [INVALID, HARNESS, UNKNOWN].into_iter().find(|c| codes.contains(c)).unwrap_or(0)
-            }
+        if missed {
+            return INVALID;
         }
+        [INVALID, HARNESS, UNKNOWN].into_iter().find(|c| codes.contains(c)).unwrap_or(0)
     }
 
     /// The numbers of passed and failed runs, including control runs.

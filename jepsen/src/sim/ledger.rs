@@ -83,9 +83,10 @@ impl Ledger {
     pub(crate) fn rejected(&self, serial: Serial, first: bool) {
         self.journal.count("rejected");
         let mut inner = self.lock();
-        match first {
-            true => inner.sends[index(serial)] = Outcome::Rejected,
-            false => inner.retries.push_back(serial),
+        if first {
+            inner.sends[index(serial)] = Outcome::Rejected;
+        } else {
+            inner.retries.push_back(serial);
         }
     }
 

@@ -140,10 +140,10 @@ impl Operator {
             }),
             Action::Promote => learner.map(|node| Change::Promote { node }),
             Action::Demote => voter.map(|node| Change::Demote { node }),
-            Action::Remove => match self.random.random() {
-                true => voter.map(|node| Change::Remove { node }),
-                false => learner.map(|node| Change::Remove { node }),
-            },
+            Action::Remove => {
+                let member = if self.random.random() { voter } else { learner };
+                member.map(|node| Change::Remove { node })
+            }
             Action::Replace => voter.zip(learner).map(|(old, with)| Change::Replace { old, with }),
             Action::ReplaceLost => view.gone.first().map(|&old| {
                 let old = NodeId(old);

@@ -177,9 +177,10 @@ impl Replicas {
             return;
         }
         // The vote that fences a replica names no node.
-        let leader = match vote.committed && vote.node != 0 {
-            true => *seen.leaders.entry(Term(vote.term)).or_insert(vote.node),
-            false => vote.node,
+        let leader = if vote.committed && vote.node != 0 {
+            *seen.leaders.entry(Term(vote.term)).or_insert(vote.node)
+        } else {
+            vote.node
         };
         drop(seen);
         if let Some(before) = before.filter(|before| !vote.may_follow(*before)) {

@@ -50,10 +50,8 @@ impl Probe {
     /// Whether there was anything to check: locks were refused, and every offset has advanced.
     pub(crate) fn has_evidence(&self) -> Result<(), String> {
         let advanced = self.committed.values().filter(|offset| **offset > 0).count();
-        match self.refusals > 0 && advanced == self.queues.len() * CONSUMERS.len() {
-            true => Ok(()),
-            false => Err(format!("{self:?}")),
-        }
+        let has_evidence = self.refusals > 0 && advanced == self.queues.len() * CONSUMERS.len();
+        if has_evidence { Ok(()) } else { Err(format!("{self:?}")) }
     }
 
     /// An offset goes back only if its consumer asks for that. A client does so when its commit

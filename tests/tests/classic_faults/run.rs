@@ -55,9 +55,10 @@ impl Run {
             loads.iter().flat_map(Load::histories).try_for_each(|(client, history)| {
                 let used: BTreeSet<_> =
                     history.events.iter().map(|it| (&it.broker, it.queue)).collect();
-                match used.len() == queues.len() / loads.len() {
-                    true => Ok(()),
-                    false => Err(format!("{client} used {used:?}; {:?}", history.failures.last())),
+                if used.len() == queues.len() / loads.len() {
+                    Ok(())
+                } else {
+                    Err(format!("{client} used {used:?}; {:?}", history.failures.last()))
                 }
             })
         })

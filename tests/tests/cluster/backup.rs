@@ -242,10 +242,7 @@ async fn restore_as_single_node(cluster: &mut Cluster, survivor: &Node) {
     }
     survivor.start();
     eventually("the new group has a leader", JOIN_TIMEOUT, async || {
-        match survivor.is_ready().await {
-            true => Ok(()),
-            false => Err("not ready".to_owned()),
-        }
+        if survivor.is_ready().await { Ok(()) } else { Err("not ready".to_owned()) }
     })
     .await;
 }

@@ -242,9 +242,8 @@ async fn with_small_followers(
         follower.stop().await;
         mounts.push(small_disk(&follower, mib * MIB));
         follower.start();
-        eventually("the follower is ready", CATCH_UP, async || match follower.is_ready().await {
-            true => Ok(()),
-            false => Err("not ready".to_owned()),
+        eventually("the follower is ready", CATCH_UP, async || {
+            if follower.is_ready().await { Ok(()) } else { Err("not ready".to_owned()) }
         })
         .await;
     }

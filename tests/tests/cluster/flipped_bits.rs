@@ -223,10 +223,8 @@ async fn scrub_repairs_a_bit_flip_on_a_running_node() {
         let load = tokio::spawn(async move { sender.send(50, 4).await });
         eventually("the segment is intact again", CATCH_UP, async || {
             let repaired = node.metric("raftmq_damage_repaired_total").await.unwrap_or(0.0);
-            match fs::read(&path).expect("a segment") == good && repaired >= 1.0 {
-                true => Ok(()),
-                false => Err(format!("{repaired} repaired")),
-            }
+            let is_intact = fs::read(&path).expect("a segment") == good;
+            if is_intact && repaired >= 1.0 { Ok(()) } else { Err(format!("{repaired} repaired")) }
         })
         .await;
         assert_eq!(load.await.expect("it finishes"), 50);
@@ -555,9 +553,8 @@ async fn node_awaiting_repair_reports_the_reason() {
         assert!(node.stop().await.success(), "SIGTERM stops it while it waits");
         cluster.heal();
         cluster.replicas_agree().await;
-        eventually("the node is ready", EXIT_TIMEOUT, async || match node.is_ready().await {
-            true => Ok(()),
-            false => Err(format!("{:?}", page("/ready").await)),
+        eventually("the node is ready", EXIT_TIMEOUT, async || {
+            if node.is_ready().await { Ok(()) } else { Err(format!("{:?}", page("/ready").await)) }
         })
         .await;
     }

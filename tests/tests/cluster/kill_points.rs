@@ -263,9 +263,10 @@ async fn between_check_and_response() {
                 };
                 let number = body::message(&check.message.expect("it is there").body);
                 let commits = number.expect("a body of this test").0.is_multiple_of(2);
-                let verdict = match commits {
-                    true => TransactionResolution::Commit,
-                    false => TransactionResolution::Rollback,
+                let verdict = if commits {
+                    TransactionResolution::Commit
+                } else {
+                    TransactionResolution::Rollback
                 };
                 let wait = rand::rng().random_range(0..2 * 800);
                 let rpcs = rpcs.clone();

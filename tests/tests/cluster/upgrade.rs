@@ -29,12 +29,10 @@ fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(&dir).expect("a directory") {
             let path = entry.expect("an entry").path();
-            match path.is_dir() {
-                true => dirs.push(path),
-                false if path.ends_with("LOCK") => {}
-                false => {
-                    found.insert(path.clone(), fs::read(&path).expect("a file"));
-                }
+            if path.is_dir() {
+                dirs.push(path);
+            } else if !path.ends_with("LOCK") {
+                found.insert(path.clone(), fs::read(&path).expect("a file"));
             }
         }
     }
@@ -203,9 +201,8 @@ async fn restart_at_level(cluster: &Cluster, node: &Node, level: u32) {
     node.stop().await;
     node.set_arguments(release(cluster, level));
     node.start();
-    eventually("the node is back", ELECTION, async || match node.is_ready().await {
-        true => Ok(()),
-        false => Err("not ready".to_owned()),
+    eventually("the node is back", ELECTION, async || {
+        if node.is_ready().await { Ok(()) } else { Err("not ready".to_owned()) }
     })
     .await;
     cluster.replicas_agree().await;

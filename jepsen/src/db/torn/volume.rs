@@ -176,9 +176,10 @@ impl Volume {
         let file = self.file(number)?;
         let now = self.metadata(number)?.len();
         let content = self.content(number, &file);
-        match size < now {
-            true => content.before_discard(size, now)?,
-            false => content.before_write(now, now)?,
+        if size < now {
+            content.before_discard(size, now)?;
+        } else {
+            content.before_write(now, now)?;
         }
         file.set_len(size)?;
         self.limit_undo_logs()

@@ -36,9 +36,10 @@ async fn measure(cluster: &Cluster, bytes: u64, over: &str, table: &mut Table) -
     println!("  {} MiB of log in {took:.0?}", bytes >> 20);
     let follower = cluster.followers().await.remove(0);
     for (how, kill) in [("SIGTERM", false), ("SIGKILL", true)] {
-        match kill {
-            true => follower.kill(),
-            false => ensure!(follower.stop().await.success(), "{follower:?} did not stop well"),
+        if kill {
+            follower.kill();
+        } else {
+            ensure!(follower.stop().await.success(), "{follower:?} did not stop well");
         }
         let started = Instant::now();
         follower.start();

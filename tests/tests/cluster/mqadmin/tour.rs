@@ -285,10 +285,8 @@ impl Tour {
     async fn wait_for_entries(&self, line: &str, list: &str) {
         eventually(line, ELECTION, async || {
             let output = self.unrecorded(line).await;
-            match output[list].as_array().is_some_and(|list| !list.is_empty()) {
-                true => Ok(()),
-                false => Err(output.to_string()),
-            }
+            let has_entries = output[list].as_array().is_some_and(|list| !list.is_empty());
+            if has_entries { Ok(()) } else { Err(output.to_string()) }
         })
         .await;
     }

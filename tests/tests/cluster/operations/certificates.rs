@@ -246,9 +246,12 @@ fn an_unusable_file_names_its_cause_and_a_conversion_that_works() {
         (false, "crl2pkcs7 -nocrl -certfile chain", "PKCS#7", true),
         (false, "crl2pkcs7 -nocrl -certfile chain -outform DER", "PKCS#7", true),
     ] {
-        let load = |name: &str| match is_key {
-            true => TlsConfig::from_files(&dir.join("chain"), &dir.join(name)),
-            false => TlsConfig::from_files(&dir.join(name), &dir.join("key")),
+        let load = |name: &str| {
+            if is_key {
+                TlsConfig::from_files(&dir.join("chain"), &dir.join(name))
+            } else {
+                TlsConfig::from_files(&dir.join(name), &dir.join("key"))
+            }
         };
         shell(dir, &format!("rm -f given*; openssl {make} -out given"));
         let error = format!("{:#}", anyhow::Error::new(load("given").expect_err(make)));

@@ -89,9 +89,12 @@ async fn replace_filters(cluster: Cluster) {
     for (offset, (point, inline)) in (0..).zip(cases) {
         let mut consumer = Connection::open(point).await;
         let version = 10 * (offset + 1);
-        let request = |tags, version| match inline {
-            true => push_pull(offset, 0).with("sysFlag", 6).with("subscription", tags),
-            false => push_pull(offset, version),
+        let request = |tags, version| {
+            if inline {
+                push_pull(offset, 0).with("sysFlag", 6).with("subscription", tags)
+            } else {
+                push_pull(offset, version)
+            }
         };
         consumer.ok(subscribe("c", "A", version)).await;
         let waiting = consumer.send(request("A", version)).await;

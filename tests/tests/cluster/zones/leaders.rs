@@ -25,9 +25,10 @@ async fn a_preferred_node_succeeds_a_stopped_or_killed_leader() {
         // Peers report their preference every second.
         tokio::time::sleep(Duration::from_secs(2)).await;
         cluster.replicas_agree().await;
-        match is_killed {
-            true => leader.kill(),
-            false => assert!(leader.stop().await.success()),
+        if is_killed {
+            leader.kill();
+        } else {
+            assert!(leader.stop().await.success());
         }
         let (successor, _) = cluster.leader_after(before.term).await;
         assert_eq!(successor.id, 3, "killed: {is_killed}");

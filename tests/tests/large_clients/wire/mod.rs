@@ -104,9 +104,12 @@ fn compare(release: u32, jars: String, broker_conf: &str) {
                 let differences = differences(step, ours.as_ref(), theirs.as_ref(), release);
                 // Only the syntax may depend on the client's version.
                 let age = if dialect.version < STANDARD_JSON_VERSION { "old" } else { "new" };
-                let line = |difference: String| match difference.starts_with("syntax") {
-                    true => format!("{}: {difference}, for {age} clients", step.name),
-                    false => format!("{}: {difference}", step.name),
+                let line = |difference: String| {
+                    if difference.starts_with("syntax") {
+                        format!("{}: {difference}, for {age} clients", step.name)
+                    } else {
+                        format!("{}: {difference}", step.name)
+                    }
                 };
                 found.extend(differences.into_iter().map(line));
             }

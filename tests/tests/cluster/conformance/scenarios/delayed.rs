@@ -32,9 +32,10 @@ pub(super) async fn messages_arrive_at_their_time(env: &TestEnv<'_>) {
     let topic = env.topic("timed", MessageType::Delay).await;
     let producer = env.producer(&topic).await;
     let group = env.scoped("timed-push");
-    let push = match has(env.language(), Feature::Push) {
-        true => Some(env.push(&Subscription::of(&group, &topic)).await),
-        false => None,
+    let push = if has(env.language(), Feature::Push) {
+        Some(env.push(&Subscription::of(&group, &topic)).await)
+    } else {
+        None
     };
     // A whole second, because one library supports nothing finer.
     let due = (now_ms() / 1000 + 7) * 1000;

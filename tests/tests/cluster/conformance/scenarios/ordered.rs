@@ -45,12 +45,11 @@ pub(super) async fn two_message_groups_arrive_in_order(env: &TestEnv<'_>) {
     const EACH: usize = 50;
     let topic = env.topic("ordered", MessageType::Fifo).await;
     let producer = env.producer(&topic).await;
-    let push = match has(env.language(), Feature::Push) {
-        true => {
-            let group = env.fifo_group("ordered-push").await;
-            Some((env.push(&Subscription::of(&group, &topic)).await, group))
-        }
-        false => None,
+    let push = if has(env.language(), Feature::Push) {
+        let group = env.fifo_group("ordered-push").await;
+        Some((env.push(&Subscription::of(&group, &topic)).await, group))
+    } else {
+        None
     };
     send_in_order(&producer, &topic, &["a", "b"], EACH).await;
     let group = env.fifo_group("ordered").await;
@@ -155,13 +154,12 @@ pub(super) async fn a_filtered_message_group_keeps_its_order(env: &TestEnv<'_>) 
         let group = env.fifo_group(&format!("filtered-{row}")).await;
         let wanted = Subscription::of(&group, topic);
         let wanted = if sql { wanted.sql(filter) } else { wanted.tags(filter) };
-        let received = match has(env.language(), Feature::Push) {
-            false => env.drain(&wanted).await,
-            true => {
-                let push = env.push(&wanted).await;
-                env.wait_for(&push, 1, &group, topic).await;
-                push.received()
-            }
+        let received = if has(env.language(), Feature::Push) {
+            let push = env.push(&wanted).await;
+            env.wait_for(&push, 1, &group, topic).await;
+            push.received()
+        } else {
+            env.drain(&wanted).await
         };
         let expected: Vec<usize> = (0..COUNT).filter(|n| expected(*n)).collect();
         let order = order(&received);
