@@ -154,9 +154,8 @@ impl<'a> Facts<'a> {
                         *verdict.actions.entry(*action).or_default() += 1;
                     }
                     if !matches!(outcome, Outcome::Refused(_)) {
-                        facts
-                            .deleted
-                            .extend(deletes.iter().map(|delete| (delete.topic, delete.broker)));
+                        let deleted = deletes.iter().map(|delete| (delete.topic, delete.broker));
+                        facts.deleted.extend(deleted);
                     }
                 }
                 Event::Panic { node, line } => verdict.add(Kind::Panic, node, vec![line.clone()]),

@@ -251,16 +251,15 @@ impl<'a> Consumer<'a> {
         });
 
         let processed = self.deliver(None, identify(&received));
-        let entries = received.into_iter().filter_map(|message| message.system_properties).map(
-            |properties| {
-                let receipt_handle = properties.receipt_handle.unwrap_or_default();
-                v2::AckMessageEntry {
-                    message_id: properties.message_id,
-                    receipt_handle,
-                    ..Default::default()
-                }
-            },
-        );
+        let properties = received.into_iter().filter_map(|message| message.system_properties);
+        let entries = properties.map(|properties| {
+            let receipt_handle = properties.receipt_handle.unwrap_or_default();
+            v2::AckMessageEntry {
+                message_id: properties.message_id,
+                receipt_handle,
+                ..Default::default()
+            }
+        });
         if processed > 0 {
             // A message whose ack fails is redelivered.
             rpc.ack(&self.group, self.topic, entries.collect()).await?;

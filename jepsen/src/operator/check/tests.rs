@@ -48,10 +48,8 @@ fn after(edit: impl Fn(&mut Event)) -> (Validity, Vec<(Kind, String)>) {
     let mut history = valid_history();
     history.iter_mut().for_each(|line| edit(&mut line.event));
     let verdict = check(&history, &[Action::Retire]);
-    (
-        verdict.valid,
-        verdict.anomalies.into_iter().map(|anomaly| (anomaly.kind, anomaly.subject)).collect(),
-    )
+    let anomalies = verdict.anomalies.into_iter().map(|anomaly| (anomaly.kind, anomaly.subject));
+    (verdict.valid, anomalies.collect())
 }
 
 fn withhold<'a>(groups: &'a [&str], id: Message) -> impl Fn(&mut Event) + 'a {
