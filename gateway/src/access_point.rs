@@ -83,7 +83,7 @@ impl State {
             authorizer: security.authorizer().cloned(),
             registry: Registry::new(
                 config.clients_max,
-                security.authorizer().is_some_and(|it| it.enforces()),
+                security.authorizer().is_some_and(|authorizer| authorizer.enforces()),
             ),
             classic_clients: Arc::default(),
             classic_connections: watch::Sender::new(()),

@@ -78,7 +78,8 @@ impl Caller {
         let timeout = text(metadata, "grpc-timeout").and_then(parse_timeout);
         let info = extensions.get::<ConnectionInfo>();
         let access = extensions.get::<Access>();
-        let client_id = |id| access.map_or(Cow::Borrowed(id), |it| it.client_id(id)).parse().ok();
+        let client_id =
+            |id| access.map_or(Cow::Borrowed(id), |access| access.client_id(id)).parse().ok();
         Self {
             client_id: text(metadata, header::CLIENT_ID).and_then(client_id),
             language: text(metadata, header::LANGUAGE).map_or(Language::Unspecified, language),
@@ -121,7 +122,9 @@ impl Caller {
     /// # Errors
     /// The caller lacks a permission.
     pub fn authorize<R: Declared>(&mut self, request: &R) -> Result<(), Denial> {
-        self.access.as_mut().map_or(Ok(()), |it| it.authorize(R::OPERATION, request.permissions()))
+        self.access
+            .as_mut()
+            .map_or(Ok(()), |access| access.authorize(R::OPERATION, request.permissions()))
     }
 
     /// Whether the caller has a permission beyond those of its request. Nothing is audited.

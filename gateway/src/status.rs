@@ -227,7 +227,8 @@ pub fn refusal(error: &LeaderError) -> Status {
 
 /// Whether the status only reports that the leader cannot take the request now.
 pub(crate) fn is_busy(status: Option<&v2::Status>) -> bool {
-    status.is_some_and(|it| matches!(it.code(), Code::TooManyRequests | Code::HaNotAvailable))
+    status
+        .is_some_and(|status| matches!(status.code(), Code::TooManyRequests | Code::HaNotAvailable))
 }
 
 /// Whether nothing was applied, and the same request may succeed soon or at another broker group.

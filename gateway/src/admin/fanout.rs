@@ -83,11 +83,12 @@ impl Fanout {
     ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
         let retry = O::retry(&request);
         let request = erased::request::<O>(request);
-        let calls = groups.iter().map(|it| self.call_erased(caller, it, retry, request.clone()));
+        let calls =
+            groups.iter().map(|group| self.call_erased(caller, group, retry, request.clone()));
         let responses = join_all(calls.collect::<Vec<_>>()).await;
         groups
             .into_iter()
-            .zip(responses.into_iter().map(|it| it.map(erased::response::<O>)))
+            .zip(responses.into_iter().map(|result| result.map(erased::response::<O>)))
             .collect()
     }
 

@@ -16,7 +16,9 @@ fn sees_group(access: &Access, name: &str) -> bool {
 }
 
 pub(super) fn topics(list: &mut admin::ListTopicsResponse, access: &Access) {
-    list.topics.retain(|info| info.config.as_ref().is_some_and(|it| sees_topic(access, &it.topic)));
+    list.topics.retain(|info| {
+        info.config.as_ref().is_some_and(|config| sees_topic(access, &config.topic))
+    });
 }
 
 pub(super) fn specs(list: &mut admin::ListSpecsResponse, access: &Access) {
@@ -27,14 +29,15 @@ pub(super) fn specs(list: &mut admin::ListSpecsResponse, access: &Access) {
         admin::LimitedKind::Topic => sees_topic(access, &item.name),
         _ => sees_group(access, &item.name),
     });
-    if let Some(it) = &mut list.listing {
-        it.topics
-            .retain(|info| info.config.as_ref().is_some_and(|it| sees_topic(access, &it.topic)));
-        it.queues.retain(|config| sees_topic(access, &config.topic));
-        it.other_hosts.retain(|topic, _| sees_topic(access, topic));
-        it.groups.retain(|config| sees_group(access, &config.group));
-        it.options.retain(|options| sees_group(access, &options.group));
-        it.attributes.retain(|attributes| match attributes.kind() {
+    if let Some(listing) = &mut list.listing {
+        listing.topics.retain(|info| {
+            info.config.as_ref().is_some_and(|config| sees_topic(access, &config.topic))
+        });
+        listing.queues.retain(|config| sees_topic(access, &config.topic));
+        listing.other_hosts.retain(|topic, _| sees_topic(access, topic));
+        listing.groups.retain(|config| sees_group(access, &config.group));
+        listing.options.retain(|options| sees_group(access, &options.group));
+        listing.attributes.retain(|attributes| match attributes.kind() {
             admin::LimitedKind::Topic => sees_topic(access, &attributes.name),
             _ => sees_group(access, &attributes.name),
         });
@@ -56,8 +59,8 @@ pub(super) fn group_options(list: &mut admin::ListGroupOptionsResponse, access: 
 pub(super) fn stats(list: &mut admin::ListStatsResponse, access: &Access) {
     // As for DescribeTopic and GroupProgress.
     let describe = Actions::GET.or(Actions::CREATE).or(Actions::UPDATE);
-    list.topics.retain(|it| access.may(&Permission::topic(&it.topic, describe)));
-    list.groups.retain(|it| access.may(&Permission::group(&it.group, Actions::GET)));
+    list.topics.retain(|topic| access.may(&Permission::topic(&topic.topic, describe)));
+    list.groups.retain(|group| access.may(&Permission::group(&group.group, Actions::GET)));
 }
 
 pub(super) fn subscriptions(list: &mut admin::ListSubscriptionsResponse, access: &Access) {

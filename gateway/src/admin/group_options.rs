@@ -21,9 +21,11 @@ impl Fanout {
             self.call_all::<ListGroupOptions>(caller, request, |a| a.error.take()).await?;
         let mut merged = ListGroupOptionsResponse::default();
         merged.error = responses.error();
-        let mut all: Vec<_> = responses.succeeded.into_iter().flat_map(|it| it.options).collect();
+        let mut all: Vec<_> =
+            responses.succeeded.into_iter().flat_map(|response| response.options).collect();
         all.sort_by_key(|options| options.version);
-        let newest: BTreeMap<_, _> = all.into_iter().map(|it| (it.group.clone(), it)).collect();
+        let newest: BTreeMap<_, _> =
+            all.into_iter().map(|options| (options.group.clone(), options)).collect();
         merged.options = newest.into_values().collect();
         Ok(merged)
     }

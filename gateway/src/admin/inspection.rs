@@ -136,9 +136,9 @@ fn sum_histories(parts: &[ListStatsResponse]) -> Vec<TrafficSample> {
 type Position = (u64, String, u32, u64);
 
 fn cursor(position: Position) -> MessageCursor {
-    let mut it = MessageCursor::default();
-    (it.stored_ms, it.broker_name, it.queue_id, it.offset) = position;
-    it
+    let mut cursor = MessageCursor::default();
+    (cursor.stored_ms, cursor.broker_name, cursor.queue_id, cursor.offset) = position;
+    cursor
 }
 
 /// Messages, and where the next page begins.
@@ -150,11 +150,18 @@ fn merge_pages(pages: impl Iterator<Item = Page>, max: usize, oldest_first: bool
     let mut all = Vec::new();
     let mut stops = Vec::new();
     for (messages, next) in pages {
-        stops.extend(next.map(|it| (it.stored_ms, it.broker_name, it.queue_id, it.offset)));
+        stops.extend(
+            next.map(|stop| (stop.stored_ms, stop.broker_name, stop.queue_id, stop.offset)),
+        );
         for message in messages {
-            let Some(it) = &message.stored else { continue };
-            let position = (it.stored_ms, it.broker_name.clone(), it.queue_id, it.offset);
-            all.push((position, it.message.as_ref().map_or(0, |it| it.body.len()), message));
+            let Some(stored) = &message.stored else { continue };
+            let position =
+                (stored.stored_ms, stored.broker_name.clone(), stored.queue_id, stored.offset);
+            all.push((
+                position,
+                stored.message.as_ref().map_or(0, |content| content.body.len()),
+                message,
+            ));
         }
     }
     let mut stop = stops.into_iter().min_by(order);
@@ -193,8 +200,8 @@ mod tests {
 
     fn times(pages: [Page; 2], max: usize, oldest_first: bool) -> (Vec<u64>, Option<u64>) {
         let (messages, next) = merge_pages(pages.into_iter(), max, oldest_first);
-        let times = messages.into_iter().map(|it| it.stored.unwrap().stored_ms);
-        (times.collect(), next.map(|it| it.stored_ms))
+        let times = messages.into_iter().map(|message| message.stored.unwrap().stored_ms);
+        (times.collect(), next.map(|stop| stop.stored_ms))
     }
 
     #[test]

@@ -26,8 +26,10 @@ impl Fanout {
         let mut all: Vec<_> =
             responses.succeeded.into_iter().flat_map(|list| list.attributes).collect();
         all.sort_by_key(|attributes| attributes.version);
-        let newest: BTreeMap<_, _> =
-            all.into_iter().map(|it| ((it.kind, it.name.clone()), it)).collect();
+        let newest: BTreeMap<_, _> = all
+            .into_iter()
+            .map(|attributes| ((attributes.kind, attributes.name.clone()), attributes))
+            .collect();
         Ok(ListAttributesResponse { error, attributes: newest.into_values().collect() })
     }
 

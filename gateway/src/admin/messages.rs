@@ -35,7 +35,8 @@ impl Fanout {
         caller: &Caller,
         mut request: ImportMessagesRequest,
     ) -> Result<ImportMessagesResponse, Error> {
-        let topic: Topic = request.topic.parse().map_err(|it| Refusal::from(it).to_admin())?;
+        let topic: Topic =
+            request.topic.parse().map_err(|error| Refusal::from(error).to_admin())?;
         let versions = self.versions(caller, &self.groups(caller).await?, &topic).await;
         let route = versions.newest()?.ok_or_else(|| Refusal::TopicNotFound(topic).to_admin())?;
         if !can_write(route.permission) || route.placement.iter().all(|(_, queues)| *queues == 0) {
@@ -74,7 +75,8 @@ impl Fanout {
         messages.retain(|message| response.known.binary_search(&message.position).is_err());
         let calls = hosts.into_iter().filter_map(|host| {
             let mut part = request.clone();
-            part.messages.extend(messages.extract_if(.., |it| it.broker_name == host.as_str()));
+            part.messages
+                .extend(messages.extract_if(.., |message| message.broker_name == host.as_str()));
             // The nonce makes a retry safe.
             (!part.messages.is_empty())
                 .then(|| self.call_each_newer::<calls::ImportMessages>(caller, vec![host], part))
@@ -163,7 +165,9 @@ fn place(
         }
     };
     let owner = keys.and_then(|keys| owner_by_key(keys, &message.message, true));
-    if let Some((name, queues)) = route.placement.iter().find(|it| Some(&it.0) == owner.as_ref()) {
+    if let Some((name, queues)) =
+        route.placement.iter().find(|host| Some(&host.0) == owner.as_ref())
+    {
         broker = name.to_string();
         queue %= (*queues).max(1);
     }

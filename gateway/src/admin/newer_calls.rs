@@ -66,7 +66,9 @@ impl Fanout {
     ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
         let too_old = || rejected(TOO_OLD.into());
         let responses = self.call_each::<IfKnown<O>>(caller, groups, request).await.into_iter();
-        responses.map(|(name, it)| (name, it.and_then(|it| it.ok_or_else(too_old)))).collect()
+        responses
+            .map(|(name, result)| (name, result.and_then(|response| response.ok_or_else(too_old))))
+            .collect()
     }
 }
 

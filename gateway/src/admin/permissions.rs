@@ -31,14 +31,13 @@ pub(super) fn named(kind: LimitedKind, name: &str, actions: Actions) -> Permissi
 
 /// Those of the released RPCs that change the same parts.
 pub(super) fn alter_spec(request: &admin::AlterSpecRequest) -> Vec<Permission> {
-    let topic = request.topic.iter().map(|it| {
-        let has_retention = it.retention_ms.is_some() || it.retention_bytes.is_some();
-        Permission::topic(&it.topic, if has_retention { UPDATE } else { PUT })
+    let topic = request.topic.iter().map(|spec| {
+        let has_retention = spec.retention_ms.is_some() || spec.retention_bytes.is_some();
+        Permission::topic(&spec.topic, if has_retention { UPDATE } else { PUT })
     });
-    let group = request
-        .group
-        .iter()
-        .map(|it| Permission::group(&it.group, if it.enabled.is_some() { UPDATE } else { PUT }));
+    let group = request.group.iter().map(|spec| {
+        Permission::group(&spec.group, if spec.enabled.is_some() { UPDATE } else { PUT })
+    });
     // Only nodes send these, and a forwarded request has the permissions of the client's.
     let is_of_node = request.parts.is_some() || request.missed_deletion.is_some();
     let referred = request.group.iter().flat_map(referred_topics);

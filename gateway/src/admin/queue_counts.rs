@@ -125,7 +125,10 @@ mod tests {
         hosts.edit(&names, Edit::default());
         let mut set = |chosen: &[BrokerName], permission| {
             hosts.edit(chosen, Edit { permission: Some(permission), ..Edit::default() });
-            (hosts.permission(), hosts.placement().iter().map(|it| it.queues).collect::<Vec<_>>())
+            (
+                hosts.permission(),
+                hosts.placement().iter().map(|host| host.queues).collect::<Vec<_>>(),
+            )
         };
         assert_eq!(set(&names[..1], Permission::Read), (Permission::ReadWrite, vec![0, 8]));
         assert_eq!(set(&names[1..], Permission::Read), (Permission::Read, vec![8, 8]));

@@ -46,7 +46,7 @@ impl Fanout {
         if of_all_topics && error.is_none() {
             let groups = self.groups(caller).await?;
             let seen: BTreeSet<_> =
-                queues.iter().map(|it| (&*it.topic, &*it.broker_name)).collect();
+                queues.iter().map(|queue| (&*queue.topic, &*queue.broker_name)).collect();
             let topics: BTreeSet<_> = seen.iter().map(|(topic, _)| *topic).collect();
             let calls = topics.into_iter().map(|topic| {
                 let mut hosts = self.hosts_of(topic);
@@ -98,7 +98,8 @@ impl Fanout {
         let mut request = ListQueueConfigsRequest::default();
         request.topic = topic.map(Topic::to_string).unwrap_or_default();
         request.with_subscriptions = true;
-        let groups = groups.into_iter().filter(|it| self.cluster_of(it) == self.cluster_of(to));
+        let groups =
+            groups.into_iter().filter(|group| self.cluster_of(group) == self.cluster_of(to));
         let responses = self.call_each::<QueueConfigs>(caller, groups.collect(), request).await;
         let responses = Responses::of(responses, |response| response.error.take());
         responses.error().map_or(Ok(()), Err)?;
@@ -110,12 +111,16 @@ impl Fanout {
         for config in here {
             known.insert(
                 config.topic,
-                config.subscriptions.into_iter().map(|it| it.group).collect(),
+                config.subscriptions.into_iter().map(|subscription| subscription.group).collect(),
             );
         }
-        let mut missing: Vec<_> = elsewhere.into_iter().flat_map(|it| it.subscriptions).collect();
-        missing
-            .retain(|it| known.get_mut(&it.topic).is_some_and(|all| all.insert(it.group.clone())));
+        let mut missing: Vec<_> =
+            elsewhere.into_iter().flat_map(|config| config.subscriptions).collect();
+        missing.retain(|subscription| {
+            known
+                .get_mut(&subscription.topic)
+                .is_some_and(|all| all.insert(subscription.group.clone()))
+        });
         for chunk in missing.chunks(SUBSCRIPTIONS_PER_REQUEST) {
             let mut request = AddSubscriptionsRequest::default();
             request.broker_name = to.to_string();

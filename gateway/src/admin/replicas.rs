@@ -32,14 +32,15 @@ impl Fanout {
         let named = Some(request.broker_name).filter(|name| !name.is_empty());
         let groups = chosen(&self.groups(caller).await?, named.as_slice())?;
         let mut response = DescribeReplicasResponse::default();
-        response.groups = join_all(groups.iter().map(|it| self.compare_group(caller, it))).await;
+        response.groups =
+            join_all(groups.iter().map(|group| self.compare_group(caller, group))).await;
         Ok(response)
     }
 
     async fn compare_group(&self, caller: &Caller, name: &BrokerName) -> ReplicaComparison {
         let group = self.forwarder.directory.group(name);
         let members = group.iter().flat_map(|group| &group.members);
-        let replicas: Vec<_> = members.map(|it| self.describe(caller, name, it)).collect();
+        let replicas: Vec<_> = members.map(|member| self.describe(caller, name, member)).collect();
         let mut comparison = ReplicaComparison::default();
         comparison.broker_name = name.to_string();
         comparison.replicas = join_all(replicas).await;

@@ -47,9 +47,9 @@ declare! {
     PutAttributes {
         permissions: |r| permissions::put_attributes(r.attributes.as_ref()),
         audit: |r| {
-            let it = r.attributes.clone().unwrap_or_default();
-            let subject = Subject::Attributes(it.kind());
-            Change::new("PutAttributes", subject, changes::kind(it.kind()), &it.name)
+            let attributes = r.attributes.clone().unwrap_or_default();
+            let subject = Subject::Attributes(attributes.kind());
+            Change::new("PutAttributes", subject, changes::kind(attributes.kind()), &attributes.name)
         },
         route: custom(Fanout::set_attributes),
     }
@@ -78,7 +78,7 @@ declare! {
         permissions: |r| {
             [Permission::topic(r.config.as_ref().map_or("", |config| &config.topic), PUT)]
         },
-        audit: |r| Change::topic("PutTopic", r.config.as_ref().map_or("", |it| &it.topic)),
+        audit: |r| Change::topic("PutTopic", r.config.as_ref().map_or("", |config| &config.topic)),
         limit: Limit::LARGE,
         // A retry would be refused for the topic that the first attempt created.
         is_idempotent: |r| !r.create_only,
@@ -142,7 +142,7 @@ declare! {
             [Permission::group(r.config.as_ref().map_or("", |config| &config.group), PUT)]
         },
         audit: |r| {
-            Change::group("PutGroup", Subject::Group, r.config.as_ref().map_or("", |it| &it.group))
+            Change::group("PutGroup", Subject::Group, r.config.as_ref().map_or("", |config| &config.group))
         },
         route: custom(Fanout::set_group_config),
     }
@@ -155,7 +155,7 @@ declare! {
     PutGroupOptions {
         permissions: |r| permissions::put_group_options(r.options.as_ref()),
         audit: |r| {
-            let name = r.options.as_ref().map_or("", |it| &it.group);
+            let name = r.options.as_ref().map_or("", |options| &options.group);
             Change::group("PutGroupOptions", Subject::GroupOptions, name)
         },
         route: custom(Fanout::set_group_options),
@@ -248,7 +248,7 @@ declare! {
         route: custom(Fanout::browse),
     }
     ScanMessages {
-        permissions: |r| [Permission::topic(r.query.as_ref().map_or("", |it| &it.topic), GET)],
+        permissions: |r| [Permission::topic(r.query.as_ref().map_or("", |query| &query.topic), GET)],
         route: custom(Fanout::scan),
     }
     TrackMessage {
@@ -433,9 +433,9 @@ declare! {
     }
     SearchTier {
         permissions: |r| {
-            [Permission::topic(r.query.as_ref().map_or("", |it| &it.topic), SUB.or(GET))]
+            [Permission::topic(r.query.as_ref().map_or("", |query| &query.topic), SUB.or(GET))]
         },
-        route: leader(|r| r.query.as_ref().map_or("", |it| &it.broker_name)),
+        route: leader(|r| r.query.as_ref().map_or("", |query| &query.broker_name)),
     }
     VerifyTier {
         permissions: |_| [Permission::cluster(GET)],

@@ -69,7 +69,7 @@ impl TopicVersions {
 
     /// Those that responded.
     pub(super) fn reachable(&self) -> Vec<BrokerName> {
-        self.0.iter().filter(|(_, it)| it.is_ok()).map(|(name, _)| name.clone()).collect()
+        self.0.iter().filter(|(_, result)| result.is_ok()).map(|(name, _)| name.clone()).collect()
     }
 
     /// Those that have the topic.
@@ -79,7 +79,10 @@ impl TopicVersions {
     }
 
     pub(super) fn unreachable(&self) -> Vec<(BrokerName, Error)> {
-        self.0.iter().filter_map(|(name, it)| Some((name.clone(), it.clone().err()?))).collect()
+        self.0
+            .iter()
+            .filter_map(|(name, result)| Some((name.clone(), result.clone().err()?)))
+            .collect()
     }
 }
 

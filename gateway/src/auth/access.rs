@@ -134,8 +134,10 @@ impl Access {
             return Ok(());
         }
         if !self.enforced
-            && let Some(user) =
-                self.unmatched.as_ref().and_then(|it| self.authorizer.verify_again(it))
+            && let Some(user) = self
+                .unmatched
+                .as_ref()
+                .and_then(|unmatched| self.authorizer.verify_again(unmatched))
         {
             self.principal = user;
             self.unmatched = None;

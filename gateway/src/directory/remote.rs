@@ -118,8 +118,9 @@ impl RemoteDirectory {
 /// its last word, so a node that is cut off does not take its own state for the group's.
 pub fn is_known_leaderless(directory: &RemoteDirectory, group: &BrokerName) -> bool {
     let table = directory.inner.table.lock().unpoisoned();
-    let is_leaderless =
-        |source: &String| table.group_at(source, group).is_some_and(|it| it.leader_id.is_none());
+    let is_leaderless = |source: &String| {
+        table.group_at(source, group).is_some_and(|view| view.leader_id.is_none())
+    };
     !directory.name_servers.is_empty() && directory.name_servers.iter().all(is_leaderless)
 }
 

@@ -133,7 +133,8 @@ impl Table {
         let changed = std::mem::take(&mut self.changed);
         let before = self.sources.values().filter_map(|source| Some(&source.before.as_ref()?.1));
         let snapshots = before.chain(self.sources.values().map(|source| &source.current));
-        let routes = snapshots.flat_map(|it| changed.iter().filter_map(|name| it.topics.get(name)));
+        let routes = snapshots
+            .flat_map(|snapshot| changed.iter().filter_map(|name| snapshot.topics.get(name)));
         let mut merged = merge_topics(routes);
         changed.iter().map(|name| (name.clone(), merged.remove(name))).collect()
     }

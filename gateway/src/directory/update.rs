@@ -24,7 +24,7 @@ impl TopicUpdate {
     }
 
     pub(crate) fn all(routes: Vec<TopicRoute>) -> Self {
-        let routes = routes.into_iter().map(|it| (it.topic.clone(), Some(Arc::new(it))));
+        let routes = routes.into_iter().map(|route| (route.topic.clone(), Some(Arc::new(route))));
         Self::new(routes.collect(), true)
     }
 

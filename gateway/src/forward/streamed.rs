@@ -132,7 +132,8 @@ impl Streamed for ClassicCalls {
             }
             frame
         });
-        let result = |it: CallResult| (it.id, it.response.ok_or_else(|| status(it.error)));
+        let result =
+            |result: CallResult| (result.id, result.response.ok_or_else(|| status(result.error)));
         // A frame may hold many lists of members.
         let mut client = ClassicCallsClient::new(channel).max_decoding_message_size(usize::MAX);
         let frames = client.open(frames).await?.into_inner();

@@ -235,7 +235,8 @@ fn call(
     }
     let time = timeout::of(request.headers());
     let response = service.clone().oneshot(http2::record_authority(request));
-    let or_expired = |result: Result<_, Status>| result.unwrap_or_else(|it| Ok(it.into_http()));
+    let or_expired =
+        |result: Result<_, Status>| result.unwrap_or_else(|status| Ok(status.into_http()));
     let response: BoxFuture<'static, _> = Box::pin(response);
     Box::pin(timeout::within(time, response).map(or_expired))
 }

@@ -151,9 +151,14 @@ async fn send(gateway: AccessPoint, mut node: Caller, send: forward::Send) -> fo
         let mut caller = gateway.caller_behind(node, &broker_name, timeout_ms, grant)?;
         let request = SendMessageRequest { messages };
         caller.authorize(&request).map_err(|denial| status::denied(&denial))?;
-        gateway.local().send_message(&caller, request).await.map_err(|it| status::refusal(&it))
+        gateway
+            .local()
+            .send_message(&caller, request)
+            .await
+            .map_err(|refusal| status::refusal(&refusal))
     };
-    let outcome = response.await.map_or_else(|it| Outcome::Error(error(&it)), Outcome::Response);
+    let outcome =
+        response.await.map_or_else(|status| Outcome::Error(error(&status)), Outcome::Response);
     forward::Result { id, outcome: Some(outcome) }
 }
 

@@ -23,7 +23,8 @@ const STEP_BYTES: usize = 256 << 10;
 /// Whether the request is compressed with gzip. If so, removes the header, which neither tonic nor
 /// the next node must see.
 pub(super) fn take_header(headers: &mut HeaderMap) -> bool {
-    headers.get(ENCODING).is_some_and(|it| it == "gzip") && headers.remove(ENCODING).is_some()
+    headers.get(ENCODING).is_some_and(|encoding| encoding == "gzip")
+        && headers.remove(ENCODING).is_some()
 }
 
 /// The same messages, uncompressed. Fails if one has more than `max` bytes in either form.
@@ -31,7 +32,7 @@ pub(super) fn decompressed(body: Body, max: usize, reservation: Reservation) -> 
     let messages = Messages { body, unread: Bytes::new(), max, reservation };
     Body::new(StreamBody::new(stream::try_unfold(messages, |mut messages| async move {
         let message = messages.next().await?;
-        Ok::<_, Status>(message.map(|it| (Frame::data(Bytes::from(it)), messages)))
+        Ok::<_, Status>(message.map(|bytes| (Frame::data(Bytes::from(bytes)), messages)))
     })))
 }
 

@@ -188,7 +188,10 @@ impl MessagingService for AccessPoint {
         } else {
             Ok(self.heartbeat_status(request.get_ref()))
         };
-        payload!(HeartbeatResponse {}, status.map(|it| HeartbeatResponse { status: Some(it) }))
+        payload!(
+            HeartbeatResponse {},
+            status.map(|status| HeartbeatResponse { status: Some(status) })
+        )
     }
 
     async fn notify_client_termination(

@@ -36,7 +36,11 @@ impl Rpc {
             "/apache.rocketmq.v2.MessagingService/AckMessage" => Self::Ack,
             _ => return None,
         };
-        request.headers().get(gzip::ENCODING).is_none_or(|it| it == "identity").then_some(rpc)
+        request
+            .headers()
+            .get(gzip::ENCODING)
+            .is_none_or(|encoding| encoding == "identity")
+            .then_some(rpc)
     }
 }
 

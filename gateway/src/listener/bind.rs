@@ -15,7 +15,8 @@ use tracing::info;
 /// # Errors
 /// The address cannot be resolved or bound.
 pub async fn bind(address: &str) -> io::Result<TcpListener> {
-    let wildcard = address.parse::<SocketAddrV6>().ok().filter(|it| it.ip().is_unspecified());
+    let wildcard =
+        address.parse::<SocketAddrV6>().ok().filter(|address| address.ip().is_unspecified());
     match (TcpListener::bind(address).await, wildcard) {
         (Err(error), Some(wildcard))
             if Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) =>

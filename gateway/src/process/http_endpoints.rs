@@ -162,10 +162,12 @@ fn asks_for_handover<B>(request: &Request<B>) -> bool {
 
 /// Whether `Accept-Encoding` names gzip with a weight above 0.
 fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let lists = headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|it| it.to_str().ok());
+    let lists =
+        headers.get_all(header::ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     lists.flat_map(|list| list.split(',')).any(|entry| {
         let (coding, weight) = entry.split_once(';').unwrap_or((entry, "q=1"));
-        let weight = weight.split_once('=').and_then(|(_, it)| it.trim().parse::<f32>().ok());
+        let weight =
+            weight.split_once('=').and_then(|(_, number)| number.trim().parse::<f32>().ok());
         coding.trim().eq_ignore_ascii_case("gzip") && weight > Some(0.0)
     })
 }

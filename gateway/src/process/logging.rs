@@ -59,7 +59,7 @@ fn without_alias(directive: &str) -> String {
 
 /// A word that is neither a level nor one of our crates, in a filter without a general level.
 fn misspelled_level(filter: &str) -> Option<String> {
-    let is_word = |it: &String| !it.is_empty() && !it.contains(['=', ':', '[']);
+    let is_word = |text: &String| !text.is_empty() && !text.contains(['=', ':', '[']);
     let words: Vec<String> = filter.split(',').map(without_alias).filter(is_word).collect();
     if words.iter().any(|word| word.parse::<LevelFilter>().is_ok()) {
         return None;

@@ -86,14 +86,14 @@ pub(super) fn store_host(
     group: &BrokerName,
 ) -> SocketAddr {
     let routed = match server.config.route {
-        RemotingRoute::AccessPoint => {
-            address_at(&server.config.advertise, connection.listener).and_then(|it| it.parse().ok())
-        }
-        RemotingRoute::Broker => {
-            server.group_address(group, connection.listener).and_then(|it| it.parse().ok()).or_else(
-                || server.leaders.view().group(group)?.leader_at(connection.listener)?.parse().ok(),
-            )
-        }
+        RemotingRoute::AccessPoint => address_at(&server.config.advertise, connection.listener)
+            .and_then(|address| address.parse().ok()),
+        RemotingRoute::Broker => server
+            .group_address(group, connection.listener)
+            .and_then(|address| address.parse().ok())
+            .or_else(|| {
+                server.leaders.view().group(group)?.leader_at(connection.listener)?.parse().ok()
+            }),
     };
     routed.unwrap_or(connection.local)
 }
@@ -215,7 +215,7 @@ impl Call {
         let route = leaders.find_topic(&self.caller, &queue.topic).await?;
         let mut hosts = Box::pin(leaders.queue_configs_of(&route)).await.into_iter().flatten();
         let host = hosts.find(|host| {
-            let queues = host.options.as_ref().and_then(|it| it.static_queues.as_ref());
+            let queues = host.options.as_ref().and_then(|options| options.static_queues.as_ref());
             queues.is_some_and(|queues| queues.logical_ids.contains(&queue.id.0))
         });
         let missing = || {
@@ -237,8 +237,9 @@ impl Call {
             return Ok(group);
         }
         let mut groups = leaders.groups(&self.caller).await?;
-        let is_led =
-            |name: &BrokerName| leaders.view().group(name).is_some_and(|it| it.leader.is_some());
+        let is_led = |name: &BrokerName| {
+            leaders.view().group(name).is_some_and(|view| view.leader.is_some())
+        };
         Ok(groups.swap_remove(groups.iter().position(is_led).unwrap_or(0)))
     }
 
@@ -261,7 +262,11 @@ impl Call {
 
     /// The effective client id, as used by quotas and replies.
     pub(super) fn own_client_id(&self, claimed: &str) -> String {
-        self.caller.access.as_ref().map_or(claimed.into(), |it| it.client_id(claimed)).into_owned()
+        self.caller
+            .access
+            .as_ref()
+            .map_or(claimed.into(), |access| access.client_id(claimed))
+            .into_owned()
     }
 
     /// The effective id of the client on this connection; empty before its first heartbeat.

@@ -55,8 +55,10 @@ pub(super) fn membership(consumer: &Consumer) -> impl Iterator<Item = Permission
 
 /// The consumer group, topic and filter of each subscription.
 fn filters(client: &Client) -> HashSet<(&str, &str, Option<&FilterExpression>)> {
-    let all =
-        client.consumers.iter().flat_map(|it| it.subscriptions.iter().map(move |to| (it, to)));
+    let all = client
+        .consumers
+        .iter()
+        .flat_map(|consumer| consumer.subscriptions.iter().map(move |to| (consumer, to)));
     all.map(|(consumer, to)| (&*consumer.group, &*to.topic, to.filter.as_ref())).collect()
 }
 
@@ -167,7 +169,8 @@ impl Clients {
             )));
         }
         let is_changed = before.is_none_or(|entry| entry.client != client || entry.is_refused);
-        if is_changed && before.is_some_and(|it| !filters(&it.client).is_subset(&filters(&client)))
+        if is_changed
+            && before.is_some_and(|entry| !filters(&entry.client).is_subset(&filters(&client)))
         {
             connection.note_filter_change();
         }
@@ -265,7 +268,9 @@ impl Clients {
                 continue;
             }
             let before = client.encoded_len();
-            client.consumers.retain(|consumer| membership(consumer).all(|it| caller.may(&it)));
+            client
+                .consumers
+                .retain(|consumer| membership(consumer).all(|permission| caller.may(&permission)));
             let freed = before - client.encoded_len();
             if freed > 0 {
                 table.bytes.release(user.as_deref(), freed);
@@ -288,13 +293,19 @@ impl Clients {
 
     /// The time of the last heartbeat, by client id.
     pub(super) fn heartbeats(&self) -> HashMap<String, Instant> {
-        self.lock().entries.values().map(|it| (it.client.client_id.clone(), it.last_seen)).collect()
+        self.lock()
+            .entries
+            .values()
+            .map(|entry| (entry.client.client_id.clone(), entry.last_seen))
+            .collect()
     }
 
     pub(super) fn is_member(&self, connection: u64, group: &str) -> bool {
         let table = self.lock();
         let entry = table.entries.get(&connection);
-        entry.is_some_and(|entry| entry.client.consumers.iter().any(|it| it.group == group))
+        entry.is_some_and(|entry| {
+            entry.client.consumers.iter().any(|consumer| consumer.group == group)
+        })
     }
 
     /// The subscriptions of all consumer groups in the last heartbeat on a connection.
@@ -315,8 +326,12 @@ impl Clients {
     ) -> Option<Subscription> {
         let table = self.lock();
         let consumers = &table.entries.get(&connection)?.client.consumers;
-        let consumer = consumers.iter().find(|it| it.group == group.as_str())?;
-        consumer.subscriptions.iter().find(|it| it.topic == topic.as_str()).cloned()
+        let consumer = consumers.iter().find(|consumer| consumer.group == group.as_str())?;
+        consumer
+            .subscriptions
+            .iter()
+            .find(|subscription| subscription.topic == topic.as_str())
+            .cloned()
     }
 
     pub(super) fn connection(&self, id: u64) -> Option<(Arc<Connection>, Caller)> {

@@ -60,7 +60,7 @@ impl RemotingConfig {
     /// # Errors
     /// An advertised address is not `host:port`.
     pub fn validate(&self) -> Result<(), InvalidSetting> {
-        let is_valid = |it: &str| it.is_empty() || parse_address(it).is_some();
+        let is_valid = |address: &str| address.is_empty() || parse_address(address).is_some();
         if self.advertise.split(',').map(str::trim).all(is_valid) {
             return Ok(());
         }

@@ -58,7 +58,7 @@ impl Dispatcher {
     ) -> Self {
         let server = Arc::clone(server);
         let connection = Arc::clone(connection);
-        let is_trusted = server.authorizer.as_ref().is_none_or(|it| !it.enforces());
+        let is_trusted = server.authorizer.as_ref().is_none_or(|authorizer| !authorizer.enforces());
         Self {
             server,
             connection,

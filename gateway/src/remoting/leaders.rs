@@ -63,7 +63,8 @@ impl Leaders {
     pub(super) fn is_available(&self, group: &BrokerName) -> bool {
         self.view().group(group).is_some_and(|view| {
             let voters = || view.members.iter().filter(|member| member.voter);
-            let alive = voters().filter(|it| it.alive && !it.client_address.is_empty()).count();
+            let alive =
+                voters().filter(|member| member.alive && !member.client_address.is_empty()).count();
             view.leader.is_some() || 2 * alive > voters().count()
         })
     }

@@ -67,7 +67,10 @@ pub(super) async fn run_all(server: Arc<Server>) {
 
 /// Ends the registrations that a change of users no longer permits.
 async fn follow_users(server: Arc<Server>) {
-    let Some(authorizer) = server.authorizer.as_ref().filter(|it| it.enforces()) else { return };
+    let Some(authorizer) = server.authorizer.as_ref().filter(|authorizer| authorizer.enforces())
+    else {
+        return;
+    };
     loop {
         let generation = authorizer.users().generation();
         server.clients.remove_unauthorized();

@@ -33,7 +33,10 @@ fn unquoted(value: &Value, is_by_number: bool) -> String {
             format!("{{{}}}", Vec::from_iter(members.iter().map(member)).join(","))
         }
         Value::Array(items) => {
-            format!("[{}]", Vec::from_iter(items.iter().map(|it| unquoted(it, false))).join(","))
+            format!(
+                "[{}]",
+                Vec::from_iter(items.iter().map(|item| unquoted(item, false))).join(",")
+            )
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value.to_string(),
     }

@@ -71,7 +71,7 @@ impl Server {
     /// for it, which policies use, and any other name unchanged.
     pub(super) fn canonical_topic(&self, name: &str) -> String {
         let exists = |cluster: &str| {
-            self.leaders.view().groups().iter().any(|it| self.cluster_of(it) == cluster)
+            self.leaders.view().groups().iter().any(|group| self.cluster_of(group) == cluster)
         };
         let Some(cluster) = reply_cluster(name).filter(|cluster| !exists(cluster)) else {
             return name.to_owned();

@@ -34,7 +34,10 @@ pub(crate) fn only_group(
     own: Option<&BrokerName>,
 ) -> Option<BrokerName> {
     let has_all = |group: &BrokerName| {
-        request.entries.iter().all(|it| ReceiptHandle::names_broker(&it.receipt_handle, group))
+        request
+            .entries
+            .iter()
+            .all(|entry| ReceiptHandle::names_broker(&entry.receipt_handle, group))
     };
     let first = &request.entries.first()?.receipt_handle;
     let named = || Some(first.parse::<ReceiptHandle>().ok()?.broker).filter(has_all);
@@ -45,8 +48,8 @@ pub(crate) fn only_group(
 pub(crate) fn with_short_names(
     mut request: AckMessageRequest,
 ) -> Result<AckMessageRequest, Refusal> {
-    let is_long = |it: &&mut v2::Resource| {
-        it.resource_namespace.len() + it.name.len() > limits::GROUP_TOPIC_CHARS
+    let is_long = |resource: &&mut v2::Resource| {
+        resource.resource_namespace.len() + resource.name.len() > limits::GROUP_TOPIC_CHARS
     };
     if let Some(group) = request.group.as_mut().filter(is_long) {
         let name = ConsumerGroup::from_resource(Some(group))?.to_string();

@@ -44,7 +44,8 @@ pub(crate) fn of_caller(
     claimed: Option<&Endpoints>,
     authority: Option<&DialledAuthority>,
 ) -> Endpoints {
-    let is_ip_address = |it: &Address| it.host.parse::<IpAddr>().is_ok() && is_usable(it);
+    let is_ip_address =
+        |address: &Address| address.host.parse::<IpAddr>().is_ok() && is_usable(address);
     let is_list = |endpoints: &&Endpoints| {
         (2..=LIST_ADDRESSES).contains(&endpoints.addresses.len())
             && endpoints.addresses.iter().all(is_ip_address)

@@ -65,7 +65,7 @@ pub(crate) fn peek(request: &SendMessageRequest) -> Result<SendHead, Refusal> {
         message_group: [system.message_group, system.lite_topic]
             .into_iter()
             .flatten()
-            .find(|it| !it.is_empty()),
+            .find(|name| !name.is_empty()),
         // The leader deduplicates by client id and message id.
         retry: if identified { Retry::Idempotent } else { Retry::IfNotApplied },
         message_id: system.message_id,

@@ -104,10 +104,15 @@ impl AccessPoint {
         wanted: &str,
     ) -> Result<(BrokerName, SendMessageResponse), Refusal> {
         // The keys may be newer than the route.
-        let placed = keys.and_then(|keys| keys.placement.as_ref()).map_or(&[][..], |it| &it.queues);
-        let placed: Vec<BrokerName> = placed.iter().flat_map(|it| it.broker_name.parse()).collect();
+        let placed = keys
+            .and_then(|keys| keys.placement.as_ref())
+            .map_or(&[][..], |placement| &placement.queues);
+        let placed: Vec<BrokerName> =
+            placed.iter().flat_map(|queue| queue.broker_name.parse()).collect();
         let open: Vec<_> = match placed.is_empty() {
-            true => route.placement.iter().filter(|it| it.1 > 0).map(|(name, _)| name).collect(),
+            true => {
+                route.placement.iter().filter(|host| host.1 > 0).map(|(name, _)| name).collect()
+            }
             false => placed.iter().collect(),
         };
         let groups = self.rotate(&open, wanted, &sending.head.message_id);

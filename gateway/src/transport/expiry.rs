@@ -73,7 +73,8 @@ impl Expiry {
 
     /// Warns once a day, and whenever a status changes.
     pub(super) fn warn(&self, last: &mut Warned, now: i64) {
-        let current = Warned(now / DAY_SECONDS, self.0.iter().map(|it| it.status(now)).collect());
+        let current =
+            Warned(now / DAY_SECONDS, self.0.iter().map(|entry| entry.status(now)).collect());
         if *last == current {
             return;
         }

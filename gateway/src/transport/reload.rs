@@ -65,7 +65,7 @@ impl Transport {
                 () = sleep(CHECK_INTERVAL), if has_files => false,
                 else => return,
             };
-            let current = self.blocking(|it| it.settings().fingerprint()).await;
+            let current = self.blocking(|transport| transport.settings().fingerprint()).await;
             // Files that are still being replaced do not match each other.
             let is_settled = seen.replace(current) == Some(current);
             let has_changed = is_settled && current != self.keys().fingerprint;

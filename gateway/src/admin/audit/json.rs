@@ -20,7 +20,8 @@ static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let mut imports = Vec::<String>::new();
     // A file follows its imports.
     for mut file in std::mem::take(&mut set.file).into_iter().rev() {
-        if PACKAGES.contains(&file.package()) || imports.iter().any(|it| it == file.name()) {
+        if PACKAGES.contains(&file.package()) || imports.iter().any(|import| import == file.name())
+        {
             imports.extend_from_slice(&file.dependency);
             file.source_code_info = None;
             set.file.insert(0, file);
@@ -75,12 +76,12 @@ fn value(field: &FieldDescriptor, content: &Field) -> Value {
         Field::String(it) => it.as_str().into(),
         Field::Bytes(_) => REDACTED.into(),
         Field::Message(it) => object(it),
-        Field::List(items) => items.iter().map(|it| value(field, it)).collect(),
+        Field::List(items) => items.iter().map(|item| value(field, item)).collect(),
         Field::Map(entries) => entries
             .iter()
-            .map(|(key, it)| match value(field, &key.clone().into()) {
-                Value::String(key) => (key, value(field, it)),
-                key => (key.to_string(), value(field, it)),
+            .map(|(key, entry)| match value(field, &key.clone().into()) {
+                Value::String(key) => (key, value(field, entry)),
+                key => (key.to_string(), value(field, entry)),
             })
             .collect(),
     }

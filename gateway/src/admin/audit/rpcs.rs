@@ -69,7 +69,8 @@ async fn begin_all(
     request: Value,
 ) -> Vec<Running> {
     let caller = Caller::of(head);
-    let begins = changes.into_iter().map(|it| begin(fanout, head, operation, it, request.clone()));
+    let begins =
+        changes.into_iter().map(|change| begin(fanout, head, operation, change, request.clone()));
     let running = join_all(begins.collect::<Vec<_>>()).await;
     // The reads count against the caller's timeout.
     head.set_timeout(caller.remaining(Instant::now()));
@@ -101,7 +102,7 @@ async fn begin(
     // No live setting is a secret, but the value of any other key may be one.
     let by_group = old.as_ref().and_then(Value::as_object);
     if let Some(value) = request.pointer_mut("/put_live_setting/value")
-        && !by_group.is_some_and(|it| it.values().any(Value::is_object))
+        && !by_group.is_some_and(|values| values.values().any(Value::is_object))
     {
         *value = REDACTED.into();
     }

@@ -42,12 +42,18 @@ pub(super) fn read<'a>(
     node.scope.group = change.name.parse().ok();
     Box::pin(async move {
         let Ok(mut groups) = fanout.groups(&node).await else { return UNKNOWN.into() };
-        groups.retain(|it| change.brokers.is_empty() || change.brokers.contains(&it.to_string()));
+        groups.retain(|group| {
+            change.brokers.is_empty() || change.brokers.contains(&group.to_string())
+        });
         let reads = groups.iter().map(|group| {
             let reader = Reader { fanout, node: &node, group, name: &change.name };
             // A broker group that is down must not delay every change of the others.
             let is_awaited = groups.len() == 1
-                || fanout.forwarder.directory.group(group).is_some_and(|it| it.leader.is_some());
+                || fanout
+                    .forwarder
+                    .directory
+                    .group(group)
+                    .is_some_and(|view| view.leader.is_some());
             async move {
                 let value = if is_awaited { reader.value(&change.subject).await } else { None };
                 (group.to_string(), value.unwrap_or_else(|| UNKNOWN.into()))
@@ -69,7 +75,7 @@ macro_rules! call {
     ($reader:ident, $rpc:ident, $request:expr) => {{
         let Reader { fanout, node, group, .. } = $reader;
         let response = fanout.call::<calls::$rpc>(node, group, $request).await;
-        response.ok().filter(|it| it.error.is_none())?
+        response.ok().filter(|response| response.error.is_none())?
     }};
 }
 
@@ -80,39 +86,47 @@ impl Reader<'_> {
             Subject::Topic => return self.topic().await,
             Subject::Group => {
                 let all = call!(self, ListGroups, ListGroupsRequest {}).groups;
-                all.iter().find(|it| it.group == name).map(|it| to_json("GroupConfig", it))
+                all.iter()
+                    .find(|config| config.group == name)
+                    .map(|config| to_json("GroupConfig", config))
             }
             Subject::GroupOptions => {
                 let mut request = ListGroupOptionsRequest::default();
                 request.group = name.to_owned();
                 let all = call!(self, ListGroupOptions, request).options;
-                all.iter().find(|it| it.group == name).map(|it| to_json("GroupOptions", it))
+                all.iter()
+                    .find(|options| options.group == name)
+                    .map(|options| to_json("GroupOptions", options))
             }
             Subject::Attributes(kind) => {
                 let request = ListAttributesRequest { kind: kind.into(), name: name.to_owned() };
                 let all = call!(self, ListAttributes, request).attributes;
-                all.iter().find(|it| it.name == name).map(|it| json!(it.values))
+                all.iter()
+                    .find(|attributes| attributes.name == name)
+                    .map(|attributes| json!(attributes.values))
             }
             Subject::Quota(kind) => {
                 let all = call!(self, ListQuotas, ListQuotasRequest {}).quotas;
-                let quota = all.iter().find(|it| it.kind() == kind && it.name == name);
-                quota.map(|it| to_json("Quota", it))
+                let quota = all.iter().find(|quota| quota.kind() == kind && quota.name == name);
+                quota.map(|quota| to_json("Quota", quota))
             }
             Subject::Setting => {
                 let all = call!(self, GetConfig, GetConfigRequest {}).entries;
-                let entry = all.iter().find(|it| it.live && it.key == name);
-                entry.map(|it| json!({ "value": it.value, "origin": it.origin }))
+                let entry = all.iter().find(|entry| entry.live && entry.key == name);
+                entry.map(|entry| json!({ "value": entry.value, "origin": entry.origin }))
             }
             Subject::Transaction => {
                 let id: TransactionId = name.parse().ok()?;
                 let after = TransactionId { number: id.number.saturating_sub(1), ..id }.to_string();
                 let request = ListTransactionsRequest { after, ..Default::default() };
                 let all = call!(self, ListTransactions, request).transactions;
-                all.iter().find(|it| it.transaction_id == name).map(|it| to_json("Transaction", it))
+                all.iter()
+                    .find(|transaction| transaction.transaction_id == name)
+                    .map(|transaction| to_json("Transaction", transaction))
             }
             Subject::Members => {
-                let nodes = self.raft().await?.members.into_iter().filter_map(|it| it.node);
-                Some(nodes.map(|it| to_json("NodeStatus", &it)).collect())
+                let nodes = self.raft().await?.members.into_iter().filter_map(|member| member.node);
+                Some(nodes.map(|node| to_json("NodeStatus", &node)).collect())
             }
             Subject::Leader => {
                 let leader_id = self.raft().await?.leader_id;
@@ -120,8 +134,10 @@ impl Reader<'_> {
             }
             Subject::Drain { node_id, .. } => {
                 let mut all = self.raft().await?.members.into_iter();
-                let peer = all.find(|it| it.node.as_ref().is_some_and(|it| it.node_id == node_id));
-                peer.map(|it| json!({ "drained": it.drained }))
+                let peer = all.find(|member| {
+                    member.node.as_ref().is_some_and(|node| node.node_id == node_id)
+                });
+                peer.map(|peer| json!({ "drained": peer.drained }))
             }
             Subject::Offsets | Subject::Task => return None,
         };
@@ -137,7 +153,8 @@ impl Reader<'_> {
             async { Some(call!(self, ListQueueConfigs, request).queues) },
         );
         let mut topics = topics?.into_iter();
-        let info = topics.find(|it| it.config.as_ref().is_some_and(|it| it.topic == name.as_str()));
+        let info = topics
+            .find(|info| info.config.as_ref().is_some_and(|config| config.topic == name.as_str()));
         let Some(info) = info else { return Some(Value::Null) };
         let mut queues = queues?.pop()?;
         let deduplication = queues.keys.take().and_then(|keys| keys.deduplication);

@@ -50,7 +50,8 @@ impl Fanout {
                     writes.push(Write { broker: broker.clone(), level, is_new: false, parts });
                 }
             }
-            let writes: Vec<_> = writes.iter().map(|it| self.write(caller, it, false)).collect();
+            let writes: Vec<_> =
+                writes.iter().map(|write| self.write(caller, write, false)).collect();
             stream::iter(writes).buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
         }
         self.copy_quotas(caller, from, to).await
@@ -117,6 +118,6 @@ mod tests {
         };
         let here = [quota("y", 3)];
         let all = [quota("x", 3), quota("y", 3), quota("y", 4)];
-        assert_eq!(all.map(|it| is_newer(&it, &here)), [true, false, true]);
+        assert_eq!(all.map(|quota| is_newer(&quota, &here)), [true, false, true]);
     }
 }

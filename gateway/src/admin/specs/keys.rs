@@ -40,7 +40,11 @@ impl RouteChange<'_> {
     /// Whether classic producers are known to order their messages by queue.
     pub(super) fn is_ordered(&self) -> bool {
         let mut options = self.new.queues.values().filter_map(|host| host.options.as_ref());
-        self.new.info.config.as_ref().is_some_and(|it| it.accepts == [i32::from(MessageType::Fifo)])
+        self.new
+            .info
+            .config
+            .as_ref()
+            .is_some_and(|config| config.accepts == [i32::from(MessageType::Fifo)])
             || options.any(|options| options.order() || options.static_queues.is_some())
     }
 
@@ -146,5 +150,5 @@ impl RouteChange<'_> {
 }
 
 pub(super) fn writable_queues(topic: &StoredTopic) -> Vec<Placement> {
-    writable(topic.info.placement.iter().map(|it| (it.broker_name.as_str(), it.queues)))
+    writable(topic.info.placement.iter().map(|host| (host.broker_name.as_str(), host.queues)))
 }

@@ -49,7 +49,7 @@ impl Layout {
         let mut stored = StoredTopic::default();
         let mut levels = BTreeMap::new();
         for (name, catalog) in catalogs {
-            catalog.topics.get(topic.as_str()).into_iter().for_each(|it| stored.merge(it));
+            catalog.topics.get(topic.as_str()).into_iter().for_each(|entry| stored.merge(entry));
             levels.insert(name, catalog.feature_level);
         }
         let accepts = route.map_or(&[MessageType::Normal][..], |route| &route.accepts);

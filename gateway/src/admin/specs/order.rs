@@ -44,9 +44,14 @@ pub(super) fn reassigned_hosts(
     let permission = stored.info.config.as_ref().map(|config| config.permission);
     if is_internal(topic) {
         return refuse("each broker group has its own");
-    } else if !permission.and_then(|it| v2::Permission::try_from(it).ok()).is_some_and(can_write) {
+    } else if !permission
+        .and_then(|number| v2::Permission::try_from(number).ok())
+        .is_some_and(can_write)
+    {
         return refuse("it is not writable");
-    } else if options().any(|it| it.static_queues.is_some() || !it.order_conf().is_empty()) {
+    } else if options()
+        .any(|options| options.static_queues.is_some() || !options.order_conf().is_empty())
+    {
         return refuse("its static queues or its orderConf name its broker groups");
     } else if from.len() > 1 && from.iter().any(|host| host.broker_name == to.as_str()) {
         return refuse(&format!(
@@ -68,18 +73,21 @@ pub(super) fn reassigned_hosts(
     let queues = from.iter().map(|host| host.queues).sum();
     let mut target = host(to.as_str(), queues);
     target.read_queues =
-        Some(stored.queues.get(to.as_str()).map_or(0, |it| it.read_queues).max(queues));
+        Some(stored.queues.get(to.as_str()).map_or(0, |config| config.read_queues).max(queues));
     target.permission = permission;
     if is_marked(stored) {
         target.options.get_or_insert_default().order = Some(true);
     }
-    Ok(from.iter().map(|it| host(&it.broker_name, 0)).chain([target]).collect())
+    Ok(from.iter().map(|source| host(&source.broker_name, 0)).chain([target]).collect())
 }
 
 /// How long producers may still have a route in which the queues of `to` were not the first ones.
 fn stale_route_seconds(stored: &StoredTopic, to: &BrokerName) -> Option<u64> {
     let placement = stored.keys()?.placement.as_ref()?;
-    placement.former.iter().find(|it| it.broker_name == to.as_str() && it.first_queue > 0)?;
+    placement
+        .former
+        .iter()
+        .find(|former| former.broker_name == to.as_str() && former.first_queue > 0)?;
     // A version is the time of its change.
     let left = Timestamp(placement.version).plus(STALE_ROUTE).since(wall_now());
     (!left.is_zero()).then(|| left.min(STALE_ROUTE).as_secs() + 1)
@@ -96,8 +104,12 @@ impl Fanout {
         let topic = change.new.name();
         let moves_keys = change.moves_keys() && change.moves_to.is_none();
         // A live move keeps the order by its own holds.
-        let is_live_move =
-            change.named.hosts.iter().flat_map(|it| &it.options).any(|it| it.migration.is_some());
+        let is_live_move = change
+            .named
+            .hosts
+            .iter()
+            .flat_map(|host| &host.options)
+            .any(|options| options.migration.is_some());
         let is_new = change.old.info.placement.is_empty();
         if is_live_move || is_new {
             return Ok(String::new());
@@ -129,9 +141,9 @@ impl Fanout {
         caller: &Caller,
         change: RouteChange<'_>,
     ) -> Result<Option<String>, Error> {
-        let hosts = change.old.info.placement.iter().flat_map(|it| it.broker_name.parse());
+        let hosts = change.old.info.placement.iter().flat_map(|host| host.broker_name.parse());
         let remaining = |host: &BrokerName| {
-            change.new.info.placement.iter().any(|it| it.broker_name == host.as_str())
+            change.new.info.placement.iter().any(|placed| placed.broker_name == host.as_str())
         };
         let mut request = ListQueueConfigsRequest::default();
         request.topic = change.new.name().to_owned();
@@ -142,7 +154,7 @@ impl Fanout {
             self.call_each::<QueueConfigs>(&node, hosts.filter(remaining).collect(), request).await;
         let lists = Responses::of(lists, |list| list.error.take());
         // A host that has missed the creation of the topic rejects the call.
-        lists.error().filter(|it| it.fate() != Fate::Rejected).map_or(Ok(()), Err)?;
+        lists.error().filter(|error| error.fate() != Fate::Rejected).map_or(Ok(()), Err)?;
         let configs = lists.succeeded.into_iter().flat_map(|list| list.queues);
         let groups: BTreeSet<_> = configs.flat_map(|config| config.orderly_groups).collect();
         if groups.is_empty() {
@@ -229,7 +241,11 @@ fn without_handover(change: RouteChange<'_>, layout: &Layout) -> Option<String> 
     if let Some(older) = layout.host_below(LEVEL) {
         return Some(format!("{older} is below feature level {LEVEL}"));
     }
-    let version = change.new.keys().and_then(|keys| keys.placement.as_ref()).map(|it| it.version);
+    let version = change
+        .new
+        .keys()
+        .and_then(|keys| keys.placement.as_ref())
+        .map(|placement| placement.version);
     (version != Some(change.new.info.version))
         .then(|| format!("it has over {MAX_QUEUES} writable queues"))
 }

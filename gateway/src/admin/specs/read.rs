@@ -119,7 +119,8 @@ impl Fanout {
 
         if request.all_topics || !topic.is_empty() {
             let topics = self.call::<calls::ListTopics>(caller, group, ListTopicsRequest {});
-            listing.topics = topics.await.and_then(|it| unless(it.error, it.topics))?;
+            listing.topics =
+                topics.await.and_then(|response| unless(response.error, response.topics))?;
             let mut list = ListQueueConfigsRequest::default();
             list.topic.clone_from(&topic);
             let queues = self.call::<QueueConfigs>(caller, group, list).await?;
@@ -128,11 +129,13 @@ impl Fanout {
         }
         if request.all_groups || !consumers.is_empty() {
             let groups = self.call::<calls::ListGroups>(caller, group, ListGroupsRequest {});
-            listing.groups = groups.await.and_then(|it| unless(it.error, it.groups))?;
+            listing.groups =
+                groups.await.and_then(|response| unless(response.error, response.groups))?;
             let mut list = ListGroupOptionsRequest::default();
             list.group.clone_from(&consumers);
             let options = self.call::<ListGroupOptions>(caller, group, list);
-            listing.options = options.await.and_then(|it| unless(it.error, it.options))?;
+            listing.options =
+                options.await.and_then(|response| unless(response.error, response.options))?;
         }
         if !listing.topics.is_empty() || !listing.groups.is_empty() {
             let (kind, name) = match (listing.topics.is_empty(), listing.groups.is_empty()) {

@@ -125,7 +125,7 @@ impl Fanout {
             write
         };
         let writes: Vec<Write> =
-            names.iter().map(write).filter(|it| !it.parts.is_empty()).collect();
+            names.iter().map(write).filter(|write| !write.parts.is_empty()).collect();
         if !mode.dry_run {
             // For a topic that exists, a deletion on the new host is what a restore has undone.
             let is_copy = before.is_none();
@@ -133,7 +133,7 @@ impl Fanout {
         }
         let mut unreachable = versions.unreachable();
         unreachable.retain(|(name, _)| {
-            let is_placed = new.info.placement.iter().any(|it| it.broker_name == name.as_str());
+            let is_placed = new.info.placement.iter().any(|host| host.broker_name == name.as_str());
             !named.is_empty() && (is_placed || queues::is_internal(&topic))
         });
         self.write_all(caller, &writes, unreachable, mode).await?;
@@ -163,14 +163,17 @@ impl Fanout {
     ) -> Result<Layout, Error> {
         let groups = versions.groups();
         let before = versions.newest()?;
-        let mut names: Vec<_> =
-            before.iter().flat_map(|route| &route.placement).map(|(it, _)| it.clone()).collect();
+        let mut names: Vec<_> = before
+            .iter()
+            .flat_map(|route| &route.placement)
+            .map(|(name, _)| name.clone())
+            .collect();
         let defaults = [TopicHost::default()];
         let mut edits = Vec::new();
         for host in if change.hosts.is_empty() { &defaults[..] } else { &change.hosts } {
             let chosen = match host.broker_name.as_str() {
                 "" if names.is_empty() => groups.clone(),
-                "" => groups.iter().filter(|it| names.contains(it)).cloned().collect(),
+                "" => groups.iter().filter(|group| names.contains(group)).cloned().collect(),
                 _ => chosen(&groups, std::slice::from_ref(&host.broker_name))?,
             };
             names.extend(chosen.iter().cloned());

@@ -49,7 +49,8 @@ impl Fanout {
         if mode.dry_run || writes.len() > 1 {
             self.check_all(caller, writes, mode).await?;
         }
-        let mut results: Vec<_> = unreachable.into_iter().map(|(it, why)| (it, Err(why))).collect();
+        let mut results: Vec<_> =
+            unreachable.into_iter().map(|(name, why)| (name, Err(why))).collect();
         for is_new in [true, false] {
             let stage = writes.iter().filter(|write| !mode.dry_run && write.is_new == is_new);
             let calls = stage.map(|write| async move {
@@ -77,8 +78,9 @@ impl Fanout {
             let response = self.call::<calls::AlterSpec>(caller, &write.broker, request);
             (write.broker.clone(), response.await)
         });
-        let checks =
-            Responses::of(join_all(checks.collect::<Vec<_>>()).await, |it| it.error.take());
+        let checks = Responses::of(join_all(checks.collect::<Vec<_>>()).await, |response| {
+            response.error.take()
+        });
         let Some(error) = checks.error() else { return Ok(()) };
         let fate = if error.fate() == Fate::Rejected { Fate::Rejected } else { Fate::NotDone };
         let message = format!("nothing was changed anywhere: {}", error.message);

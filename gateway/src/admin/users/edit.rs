@@ -48,7 +48,8 @@ pub(super) fn edited(
         }
         Change::PutPolicies(put) => with_policies(existing()?, &put.policies)?,
         Change::DeletePolicies(delete) => {
-            let spelled = |resource: &String| resource.parse().map(|it: Pattern| it.to_string());
+            let spelled =
+                |resource: &String| resource.parse().map(|pattern: Pattern| pattern.to_string());
             let gone = delete.resources.iter().map(spelled).collect::<Result<Vec<_>, _>>()?;
             let mut account = existing()?;
             account.policies.retain(|policy| !gone.is_empty() && !gone.contains(&policy.resource));

@@ -103,7 +103,7 @@ impl Fanout {
             let account = edit::edited(before.account.as_ref(), change.clone())
                 .map_err(|error| rejected(format!("user {name}: {error}")))?;
             if name == access.user()
-                && !account.as_ref().is_some_and(|it| it.super_user && !it.disabled)
+                && !account.as_ref().is_some_and(|account| account.super_user && !account.disabled)
             {
                 return Err(rejected(
                     "a super user cannot delete, disable or demote itself".to_owned(),

@@ -21,7 +21,9 @@ impl Layers {
     /// # Errors
     /// A path cannot be expanded.
     pub fn expand_home(&mut self, home: Option<&Path>) -> Result<(), LayerError> {
-        for key in self.origins.keys().filter(|key| SUFFIXES.iter().any(|it| key.ends_with(it))) {
+        for key in
+            self.origins.keys().filter(|key| SUFFIXES.iter().any(|suffix| key.ends_with(suffix)))
+        {
             let Ok(written) = self.figment.extract_inner::<PathBuf>(key) else { continue };
             let path = proto::home::expand(&written, home).map_err(|why| {
                 LayerError::message(format!("{key} = {written:?}: {}", self.located(key, why)))

@@ -43,8 +43,8 @@ pub(super) async fn all(
         let all = admin!(call, admin.list_attributes, ListAttributesRequest::default()).attributes;
         return Ok(all
             .into_iter()
-            .filter(|it| it.kind() == kind)
-            .map(|it| (it.name, it.values))
+            .filter(|attributes| attributes.kind() == kind)
+            .map(|attributes| (attributes.name, attributes.values))
             .collect());
     }
     let mut found = HashMap::new();

@@ -91,7 +91,9 @@ pub(in crate::remoting) async fn producer_connections(call: &mut Call) -> Outcom
     let broker = call.any_broker_group().await?;
     let mut found = call.at(&broker, Operation::Producers(group.clone())).await?.clients;
     let all = describe_clients(call, &broker, "").await?.clients;
-    found.extend(all.into_iter().filter(|it| it.topics.contains_key(&group)).map(as_classic));
+    found.extend(
+        all.into_iter().filter(|client| client.topics.contains_key(&group)).map(as_classic),
+    );
     if found.is_empty() {
         return Err(Rejection::failed(format!("the producer group[{group}] not exist")));
     }
@@ -180,7 +182,7 @@ fn java_hash(text: &str) -> i32 {
 /// One entry per client, although it may be connected to several nodes.
 fn connections(clients: &[Client]) -> Vec<Value> {
     let by_id: BTreeMap<_, _> = clients.iter().map(|client| (&client.client_id, client)).collect();
-    let connection = |it: &Client| json!({ "clientId": it.client_id, "clientAddr": it.address, "language": it.language, "version": it.version });
+    let connection = |client: &Client| json!({ "clientId": client.client_id, "clientAddr": client.address, "language": client.language, "version": client.version });
     by_id.into_values().map(connection).collect()
 }
 

@@ -46,7 +46,8 @@ async fn offsets(call: &mut Call) -> Result<Vec<QueueProgress>, Rejection> {
 pub(in crate::remoting) async fn topics(call: &mut Call) -> Outcome {
     call.set_timeout(ADMIN_TIMEOUT);
     let offsets = offsets(call).await?;
-    let topics: BTreeSet<_> = offsets.iter().map(|it| remoting::topic_name(&it.topic)).collect();
+    let topics: BTreeSet<_> =
+        offsets.iter().map(|progress| remoting::topic_name(&progress.topic)).collect();
     let address = call.store_host(&call.broker_group().await?);
     Ok(json(&json!({ "topicList": topics, "brokerAddr": address.to_string() })))
 }
@@ -60,21 +61,24 @@ pub(in crate::remoting) async fn time_spans(call: &mut Call) -> Outcome {
         None => queues_here(call, &topic, &broker).await?,
     };
     let mut offsets = offsets(call).await?;
-    offsets.retain(|it| it.topic == topic.as_str());
+    offsets.retain(|progress| progress.topic == topic.as_str());
     let mut spans = Vec::new();
     for info in queues {
         let queue = Queue { topic: topic.clone(), id: QueueId(info.queue_id) };
         let held = info.min_offset..info.max_offset;
         let time = async |offset: Option<u64>| -> Result<Option<i64>, Rejection> {
-            let Some(offset) = offset.filter(|it| held.contains(it)) else { return Ok(None) };
+            let Some(offset) = offset.filter(|offset| held.contains(offset)) else {
+                return Ok(None);
+            };
             Ok(store_time(call, &queue, offset).await?.map(|time| time.0.cast_signed()))
         };
-        let progress = offsets.iter().find(|it| it.queue_id == info.queue_id);
-        let next = progress.map_or(0, |it| it.committed_offset).max(held.start);
+        let progress = offsets.iter().find(|progress| progress.queue_id == info.queue_id);
+        let next = progress.map_or(0, |progress| progress.committed_offset).max(held.start);
         let first = time(Some(held.start)).await?;
         let last = time(held.end.checked_sub(1)).await?;
         let consumed = time(next.checked_sub(1)).await?.or(first);
-        let delay = time(Some(next)).await?.map_or(0, |it| wall_now().0.cast_signed() - it);
+        let delay =
+            time(Some(next)).await?.map_or(0, |stored_ms| wall_now().0.cast_signed() - stored_ms);
         spans.push(json!({
             "messageQueue": message_queue(topic.as_str(), broker.to_string(), info.queue_id),
             "minTimeStamp": first.unwrap_or(NO_TIME),

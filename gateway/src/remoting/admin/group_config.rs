@@ -116,7 +116,8 @@ impl SubscriptionGroupConfig {
 
         let mut stored = Map::new();
         for (name, default) in informational() {
-            let value = self.rest.remove(name).filter(|it| !it.is_null() && *it != default);
+            let value =
+                self.rest.remove(name).filter(|value| !value.is_null() && *value != default);
             stored.extend(value.map(|value| (name.to_owned(), value)));
         }
         let mut max_events = stored_fields(before.informational()).remove(MAX_EVENTS);
@@ -162,11 +163,12 @@ impl RetryPolicy {
                 next => backoff.steps_ms = next.unwrap_or_default(),
             },
             "EXPONENTIAL" => {
-                backoff.exponential = self.exponential_retry_policy.map(|it| ExponentialBackoff {
-                    initial_ms: it.initial.unwrap_or(EXPONENTIAL.initial_ms),
-                    max_ms: it.max.unwrap_or(EXPONENTIAL.max_ms),
-                    multiplier: it.multiplier.unwrap_or(EXPONENTIAL.multiplier),
-                });
+                backoff.exponential =
+                    self.exponential_retry_policy.map(|policy| ExponentialBackoff {
+                        initial_ms: policy.initial.unwrap_or(EXPONENTIAL.initial_ms),
+                        max_ms: policy.max.unwrap_or(EXPONENTIAL.max_ms),
+                        multiplier: policy.multiplier.unwrap_or(EXPONENTIAL.multiplier),
+                    });
             }
             other => {
                 return Err(Rejection::invalid(format!(

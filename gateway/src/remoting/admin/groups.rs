@@ -52,8 +52,8 @@ pub(in crate::remoting) async fn put_list(call: &mut Call) -> Outcome {
 /// Creates or updates consumer groups in every broker group of the cluster. Nothing is changed if
 /// one of them has a field that cannot be honoured.
 async fn put_all(call: &mut Call, groups: Vec<SubscriptionGroupConfig>) -> Outcome {
-    let put = |it: &SubscriptionGroupConfig| {
-        Permission::group(it.group(), Actions::CREATE.or(Actions::UPDATE))
+    let put = |config: &SubscriptionGroupConfig| {
+        Permission::group(config.group(), Actions::CREATE.or(Actions::UPDATE))
     };
     call.authorize(PUT, groups.iter().map(put))?;
     let mut list = ListSpecsRequest::default();
@@ -62,7 +62,7 @@ async fn put_all(call: &mut Call, groups: Vec<SubscriptionGroupConfig>) -> Outco
         _ => list.all_groups = true,
     }
     let known = admin!(call, admin.list_specs, list).groups;
-    let known: HashMap<_, _> = known.iter().map(|it| (it.group.as_str(), it)).collect();
+    let known: HashMap<_, _> = known.iter().map(|config| (config.group.as_str(), config)).collect();
     let mut changes = Vec::new();
     for group in groups {
         let defaults = StoredGroup::new(group.group()).spec();
@@ -176,14 +176,14 @@ async fn delete_one(
 pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
     let groups = list(call).await?;
     let options = options(call, "").await?;
-    let names = groups.iter().map(|it| it.group.clone()).collect();
+    let names = groups.iter().map(|config| config.group.clone()).collect();
     let attributes = attributes::all(call, LimitedKind::Group, names).await?;
     let no_options = GroupOptions::default();
     let no_attributes = AttributeMap::new();
-    let entry = |it: &GroupConfig| {
-        let options = options.get(&it.group).unwrap_or(&no_options);
-        let attributes = attributes.get(&it.group).unwrap_or(&no_attributes);
-        (it.group.clone(), to_json(it, options, attributes))
+    let entry = |config: &GroupConfig| {
+        let options = options.get(&config.group).unwrap_or(&no_options);
+        let attributes = attributes.get(&config.group).unwrap_or(&no_attributes);
+        (config.group.clone(), to_json(config, options, attributes))
     };
     let table: BTreeMap<_, _> = groups.iter().map(entry).collect();
     let body = json!({ "subscriptionGroupTable": table, "forbiddenTable": {}, "dataVersion": data_version() });
@@ -192,7 +192,7 @@ pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
 
 pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     let group = call.text("group").to_owned();
-    let found = list(call).await?.into_iter().find(|it| it.group == group);
+    let found = list(call).await?.into_iter().find(|config| config.group == group);
     let config = found.ok_or_else(|| Rejection::group_not_found("no such consumer group"))?;
     let options = options(call, &group).await?.remove(&group).unwrap_or_default();
     let attributes = attributes::get(call, LimitedKind::Group, &group).await?;
@@ -208,5 +208,5 @@ async fn options(call: &mut Call, group: &str) -> Result<HashMap<String, GroupOp
     let mut request = ListGroupOptionsRequest::default();
     group.clone_into(&mut request.group);
     let listed = admin!(call, admin.list_group_options, request).options;
-    Ok(listed.into_iter().map(|it| (it.group.clone(), it)).collect())
+    Ok(listed.into_iter().map(|config| (config.group.clone(), config)).collect())
 }

@@ -62,7 +62,9 @@ pub(in crate::remoting) async fn broker(call: &mut Call) -> Outcome {
     call.authorize("GetBrokerLiteInfo", [Permission::cluster(Actions::GET)])?;
     let parents = Parents::read(call).await?;
     let mut subscriptions = 0;
-    for (parent, groups) in parents.groups.iter().filter(|it| parents.topics.contains_key(it.0)) {
+    for (parent, groups) in
+        parents.groups.iter().filter(|entry| parents.topics.contains_key(entry.0))
+    {
         for group in groups {
             subscriptions += Listing { parent, group, subscriber: Some("") }.total(call).await?;
         }
@@ -146,8 +148,10 @@ pub(in crate::remoting) async fn client(call: &mut Call) -> Outcome {
         })
         .await?;
     let connections = admin!(call, admin.list_connections, ListConnectionsRequest {}).connections;
-    let seen = connections.iter().find(|it| it.client_id == client && it.group == group.as_str());
-    let seen = seen.map(|it| wall_now().0.saturating_sub(it.last_seen_ms_ago));
+    let seen = connections
+        .iter()
+        .find(|connection| connection.client_id == client && connection.group == group.as_str());
+    let seen = seen.map(|connection| wall_now().0.saturating_sub(connection.last_seen_ms_ago));
     Ok(json(&json!({
         "parentTopic": parent.as_str(),
         "group": group.as_str(),
@@ -316,7 +320,7 @@ async fn bound_group(call: &mut Call, operation: &'static str) -> Result<BoundGr
     if let Some(parent) = attributes.released.bind_topic {
         return Ok(BoundGroup { group, parent, is_wildcard: attributes.wildcard.is_some() });
     }
-    Err(match groups::list(call).await?.iter().any(|it| it.group == group.as_str()) {
+    Err(match groups::list(call).await?.iter().any(|config| config.group == group.as_str()) {
         true => Rejection::invalid(format!("consumer group {group} has no lite.bind.topic")),
         false => Rejection::group_not_found(format!("there is no consumer group {group}")),
     })
@@ -326,23 +330,25 @@ impl Parents {
     async fn read(call: &mut Call) -> Result<Self, Rejection> {
         let broker: BrokerName = call.broker_group().await?;
         let mut all = admin!(call, admin.list_topics, ListTopicsRequest {}).topics;
-        all.retain(|info| info.placement.iter().any(|it| it.broker_name == broker.as_str()));
+        all.retain(|info| info.placement.iter().any(|host| host.broker_name == broker.as_str()));
         let configs = all.into_iter().filter_map(|info| info.config);
         let lite = configs.filter(|config| config.accepts.contains(&MessageType::Lite.into()));
         let mut parents = Self {
             topics: lite.map(|config| (config.topic, NONE)).collect(),
             groups: BTreeMap::new(),
         };
-        for it in admin!(call, admin.list_attributes, ListAttributesRequest::default()).attributes {
-            if it.kind() == LimitedKind::Group {
+        for entry in
+            admin!(call, admin.list_attributes, ListAttributesRequest::default()).attributes
+        {
+            if entry.kind() == LimitedKind::Group {
                 let attributes =
-                    AllGroupAttributes::parse(&it.values).map_err(Rejection::failed)?;
+                    AllGroupAttributes::parse(&entry.values).map_err(Rejection::failed)?;
                 if let Some(parent) = attributes.released.bind_topic {
-                    parents.groups.entry(parent.to_string()).or_default().insert(it.name);
+                    parents.groups.entry(parent.to_string()).or_default().insert(entry.name);
                 }
-            } else if let Some(minutes) = parents.topics.get_mut(&it.name) {
+            } else if let Some(minutes) = parents.topics.get_mut(&entry.name) {
                 let seconds =
-                    TopicAttributes::parse(&it.values).map_err(Rejection::failed)?.expiration_s;
+                    TopicAttributes::parse(&entry.values).map_err(Rejection::failed)?.expiration_s;
                 *minutes = if seconds == 0 { NONE } else { seconds.div_ceil(60).into() };
             }
         }

@@ -150,7 +150,8 @@ pub(super) async fn store_time(
 ) -> Result<Option<Timestamp>, Rejection> {
     let mut found = call.at_leader(Operation::Query(at_offset(queue, offset))).await?.messages;
     let message = found.pop().map(|stored| records::decode(stored.message)).transpose()?;
-    Ok(message.and_then(|it| Some(Timestamp::from(&it.system_properties?.store_timestamp?))))
+    Ok(message
+        .and_then(|message| Some(Timestamp::from(&message.system_properties?.store_timestamp?))))
 }
 
 fn at_offset(queue: &Queue, offset: u64) -> Query {

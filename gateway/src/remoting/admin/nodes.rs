@@ -75,7 +75,8 @@ pub(in crate::remoting) async fn runtime(call: &mut Call) -> Outcome {
             && !own.leads
             && let Ok(leader) = traffic(call, Kind::Runtime, "", "").await
         {
-            let is_shared = |it: &RuntimeEntry| OF_LEADER.iter().any(|of| it.key.starts_with(of));
+            let is_shared =
+                |entry: &RuntimeEntry| OF_LEADER.iter().any(|of| entry.key.starts_with(of));
             table.extend(leader.runtime.into_iter().filter(is_shared).map(pair));
         }
     }
@@ -89,7 +90,7 @@ fn translate(table: &mut Table) {
         table.extend(table.get(ours).cloned().map(|value| (theirs.to_owned(), value)));
     }
     let [total, free, unsynced] = ["commitLogDirCapacity", "commitLogDirFree", "unsyncedBytes"]
-        .map(|key| size(table.get(key).and_then(|it| it.parse().ok()).unwrap_or_default()));
+        .map(|key| size(table.get(key).and_then(|value| value.parse().ok()).unwrap_or_default()));
     let formatted = [
         ("brokerVersion", VERSION.to_string()),
         ("commitLogDirCapacity", format!("Total : {total}, Free : {free}.")),
@@ -147,7 +148,8 @@ pub(in crate::remoting) async fn rates(call: &mut Call) -> Outcome {
     if day.messages == 0 && !is_of_cluster {
         return Err(missing());
     }
-    let [minute, hour, day] = [minute, hour, day].map(|it| item(&it, name.ends_with("_SIZE")));
+    let [minute, hour, day] =
+        [minute, hour, day].map(|window| item(&window, name.ends_with("_SIZE")));
     Ok(json(&json!({ "statsMinute": minute, "statsHour": hour, "statsDay": day })))
 }
 

@@ -44,8 +44,10 @@ pub(in crate::remoting) async fn list(call: &mut Call) -> Outcome {
     call.authorize("GetKvListByNamespace", [])?;
     let is_known = call.text("namespace") == NAMESPACE;
     let all = if is_known { queue_configs(call, "").await? } else { Vec::new() };
-    let table: BTreeMap<_, _> =
-        all.iter().filter_map(|it| Some((remoting::topic_name(&it.topic), value(it)?))).collect();
+    let table: BTreeMap<_, _> = all
+        .iter()
+        .filter_map(|config| Some((remoting::topic_name(&config.topic), value(config)?)))
+        .collect();
     if table.is_empty() {
         return Err(Rejection::not_found("the namespace has no keys"));
     }
@@ -68,10 +70,11 @@ async fn hosts(call: &mut Call, operation: &'static str) -> Result<Vec<QueueConf
 }
 
 async fn write(call: &mut Call, hosts: &[QueueConfig], new: &str) -> Outcome {
-    let outdated: Vec<_> = hosts.iter().filter(|it| value(it).unwrap_or_default() != new).collect();
+    let outdated: Vec<_> =
+        hosts.iter().filter(|host| value(host).unwrap_or_default() != new).collect();
     if let Some(first) = outdated.first() {
         let mut request = update_of(first);
-        request.broker_names = outdated.iter().map(|it| it.broker_name.clone()).collect();
+        request.broker_names = outdated.iter().map(|host| host.broker_name.clone()).collect();
         request.options.get_or_insert_default().order_conf = Some(new.to_owned());
         admin!(call, admin.update_topic, request);
     }

@@ -143,9 +143,9 @@ pub(in crate::remoting) async fn all_progress(call: &mut Call) -> Outcome {
 async fn ordered_topics(call: &mut Call) -> Result<BTreeSet<String>, Rejection> {
     let broker = call.broker_group().await?;
     let mut all = admin!(call, admin.list_queue_configs, ListQueueConfigsRequest::default()).queues;
-    all.retain(|it| it.broker_name == broker.as_str());
-    all.retain(|it| it.options.as_ref().is_some_and(|options| options.order == Some(true)));
-    Ok(all.into_iter().map(|it| it.topic).collect())
+    all.retain(|config| config.broker_name == broker.as_str());
+    all.retain(|config| config.options.as_ref().is_some_and(|options| options.order == Some(true)));
+    Ok(all.into_iter().map(|config| config.topic).collect())
 }
 
 /// The topics whose progress a request asks for.
@@ -175,7 +175,7 @@ async fn progress_here(
     let members = call.at(&broker, Operation::Consumers(group.to_string())).await?.clients;
     let members = members.iter().flat_map(|client| &client.consumers);
     let mut subscribed: BTreeSet<&String> =
-        members.clone().flat_map(|it| &it.subscriptions).map(|to| &to.topic).collect();
+        members.clone().flat_map(|member| &member.subscriptions).map(|to| &to.topic).collect();
     // A gRPC member may receive from topics that it did not announce.
     if !activity.clients.is_empty() || matches!(wanted, Wanted::Listed(_)) {
         subscribed.clear();
@@ -206,7 +206,7 @@ async fn progress_here(
             && is_unused
             && members.clone().next().is_none()
             && matches!(wanted, Wanted::Subscribed(None))
-            && !list(call).await?.iter().any(|it| it.group == group.as_str())
+            && !list(call).await?.iter().any(|config| config.group == group.as_str())
         {
             // Tools get this code from RocketMQ's NameServer, which lacks the group's retry topic.
             return Err(Rejection::topic_not_found(format!("no consumer group {group}")));
@@ -215,14 +215,18 @@ async fn progress_here(
     }
     // The retry queue counts as empty before its first message.
     let reads_retries = asked == [""] && subscribed.contains(&retries);
-    if (reads_retries || asked.contains(&retries)) && !queues.iter().any(|it| it.topic == retries) {
+    if (reads_retries || asked.contains(&retries))
+        && !queues.iter().any(|queue| queue.topic == retries)
+    {
         let broker_name = broker.to_string();
         queues.push(QueueProgress { topic: retries, broker_name, ..QueueProgress::default() });
     }
     queues.retain(|queue| subscribed.is_empty() || subscribed.contains(&queue.topic));
 
-    let pulled =
-        activity.pull_offsets.iter().map(|it| ((it.topic.clone(), it.queue_id), it.offset));
+    let pulled = activity
+        .pull_offsets
+        .iter()
+        .map(|pulled| ((pulled.topic.clone(), pulled.queue_id), pulled.offset));
     let pulled: BTreeMap<_, _> = pulled.collect();
     let mut topics: BTreeMap<_, TopicProgress> = BTreeMap::new();
     for mut queue in queues {

@@ -16,7 +16,9 @@ pub(in crate::remoting) async fn reset(call: &mut Call) -> Outcome {
     let topic = call.topic()?;
     call.authorize("ResetOffset", [])?;
     let queue_id = call.optional::<i32>("queueId")?.and_then(|id| u32::try_from(id).ok());
-    let to = if queue_id.is_some() && call.optional::<i64>("offset")?.is_some_and(|it| it != -1) {
+    let to = if queue_id.is_some()
+        && call.optional::<i64>("offset")?.is_some_and(|offset| offset != -1)
+    {
         To::Offset(call.required("offset")?)
     } else {
         let time = u64::try_from(call.required::<i64>("timestamp")?).ok();
@@ -50,8 +52,8 @@ pub(in crate::remoting) async fn reset(call: &mut Call) -> Outcome {
             });
         }
     };
-    let entries = queues.into_iter().map(|it| {
-        (message_queue(topic.as_str(), it.broker_name, it.queue_id), it.to_offset.into())
+    let entries = queues.into_iter().map(|queue| {
+        (message_queue(topic.as_str(), queue.broker_name, queue.queue_id), queue.to_offset.into())
     });
     Ok(success().with_body(offset_table(entries)))
 }
@@ -75,5 +77,5 @@ async fn reset_queues(
 
 async fn group_exists(call: &mut Call) -> Result<bool, Rejection> {
     let groups = admin!(call, admin.list_groups, ListGroupsRequest {}).groups;
-    Ok(groups.iter().any(|it| it.group == call.text("group")))
+    Ok(groups.iter().any(|config| config.group == call.text("group")))
 }

@@ -26,7 +26,7 @@ pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     let leads = group.is_some_and(|group| group.leader_id == Some(config.node_id));
     let is_async = values.get("flush").is_some_and(|flush| flush == "async");
     let mut classic = values.clone();
-    if config.entries.iter().any(|it| it.key == "max_delay" && it.origin == "default") {
+    if config.entries.iter().any(|entry| entry.key == "max_delay" && entry.origin == "default") {
         classic.insert("max_delay".to_owned(), CLASSIC_MAX_DELAY.to_owned());
     }
     let mut theirs = BROKER.report(&classic);
@@ -69,7 +69,7 @@ pub(in crate::remoting) async fn update_config(call: &mut Call) -> Outcome {
     }
     if changes.len() > 1 {
         let entries = broker_config(call).await?.entries;
-        let is_live = |key: &str| entries.iter().any(|it| it.key == key && it.live);
+        let is_live = |key: &str| entries.iter().any(|entry| entry.key == key && entry.live);
         if let Some((name, _)) = changes.iter().find(|(_, setting)| !is_live(&setting.key)) {
             let why = "is not a setting that can be changed at run time; nothing was changed";
             return Err(Rejection::invalid(format!("{name} {why}")));
@@ -91,7 +91,9 @@ async fn translate(call: &mut Call, entry: &Assignment) -> Result<Option<Assignm
     let Assignment { key, value, .. } = entry;
     let refuse =
         |why: &str| Err(Rejection::invalid(format!("{key} cannot be set to {value}: {why}")));
-    if let Some(mapping) = BROKER.mappings().iter().find(|it| it.theirs.eq_ignore_ascii_case(key)) {
+    if let Some(mapping) =
+        BROKER.mappings().iter().find(|mapping| mapping.theirs.eq_ignore_ascii_case(key))
+    {
         let setting = mapping.translate(entry).map_err(Rejection::invalid)?;
         if setting.key == "log.retention_time" && setting.value == "0h" {
             return refuse("log.retention_time=0s would keep messages forever");

@@ -118,7 +118,8 @@ pub(super) fn detail(host: &QueueConfig) -> Option<Value> {
 fn quote_number_keys(body: &[u8]) -> Vec<u8> {
     let mut quoted = Vec::with_capacity(body.len());
     for part in body.split_inclusive(|byte| matches!(byte, b'{' | b',')) {
-        let (key, rest) = part.split_at(part.iter().take_while(|it| it.is_ascii_digit()).count());
+        let (key, rest) =
+            part.split_at(part.iter().take_while(|byte| byte.is_ascii_digit()).count());
         match !key.is_empty() && rest.starts_with(b":") {
             true => quoted.extend([b"\"", key, b"\"", rest].concat()),
             false => quoted.extend(part),

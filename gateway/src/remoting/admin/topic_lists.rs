@@ -41,7 +41,7 @@ pub(in crate::remoting) async fn names(call: &mut Call) -> Outcome {
         .filter_map(|info| Some(remoting::topic_name(&info.config.as_ref()?.topic).to_owned()));
     let retries = groups
         .iter()
-        .filter_map(|it| Some(remoting::retry_topic(&it.group.parse().ok()?).to_string()));
+        .filter_map(|config| Some(remoting::retry_topic(&config.group.parse().ok()?).to_string()));
     Ok(json(&json!({ "topicList": topics.chain(retries).collect::<BTreeSet<_>>() })))
 }
 
@@ -56,9 +56,9 @@ pub(in crate::remoting) async fn all_configs(call: &mut Call) -> Outcome {
     let topics = admin!(call, admin.list_topics, ListTopicsRequest {}).topics;
     let broker = call.broker_group().await?;
     let queues = queue_configs(call, "").await?;
-    let queues = queues.iter().filter(|it| it.broker_name == broker.as_str());
-    let queues: BTreeMap<_, _> = queues.map(|it| (it.topic.as_str(), it)).collect();
-    let names = topics.iter().map(|it| name(it).to_owned()).collect();
+    let queues = queues.iter().filter(|config| config.broker_name == broker.as_str());
+    let queues: BTreeMap<_, _> = queues.map(|config| (config.topic.as_str(), config)).collect();
+    let names = topics.iter().map(|topic| name(topic).to_owned()).collect();
     let mut attributes = attributes::all(call, LimitedKind::Topic, names).await?;
     let config = |info| {
         let attributes = attributes.remove(name(info)).unwrap_or_default();
@@ -97,7 +97,7 @@ pub(in crate::remoting) async fn config(call: &mut Call) -> Outcome {
     let info =
         admin!(call, admin.describe_topic, DescribeTopicRequest { topic: topic.to_string() }).topic;
     let queues = queue_configs(call, topic.as_str()).await?;
-    let queues = queues.iter().find(|it| it.broker_name == broker.as_str());
+    let queues = queues.iter().find(|config| config.broker_name == broker.as_str());
     let attributes = attributes::get(call, LimitedKind::Topic, topic.as_str()).await?;
     let config = info.and_then(|info| config_at(&info, &broker, queues, attributes));
     let mut config = config.ok_or(Refusal::TopicNotFound(topic))?;
@@ -134,7 +134,7 @@ fn config_at(
         let hours = info.retention_ms.div_ceil(HOUR_MS).min(u64::MAX / HOUR_MS);
         attributes.insert(RESERVE_TIME.to_owned(), hours.to_string());
     }
-    let options = queues.and_then(|it| it.options.clone()).unwrap_or_default();
+    let options = queues.and_then(|config| config.options.clone()).unwrap_or_default();
     Some(json!({
         "topicName": remoting::topic_name(&config.topic),
         "readQueueNums": read,

@@ -221,7 +221,8 @@ async fn delete_here(call: &mut Call, topic: &Topic) -> Result<(), Rejection> {
     let change = if others.is_empty() {
         Change::DeleteTopic(topic.to_string())
     } else {
-        let is_writable = |it: &QueueConfig| it.write_queues > 0 && can_write(it.allowed());
+        let is_writable =
+            |config: &QueueConfig| config.write_queues > 0 && can_write(config.allowed());
         if here.iter().any(is_writable) && !others.iter().any(is_writable) {
             make_read_only(call, &[others, here].concat()).await?;
         }

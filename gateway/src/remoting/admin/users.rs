@@ -117,14 +117,14 @@ pub(in crate::remoting) async fn delete(call: &mut Call) -> Outcome {
 
 pub(in crate::remoting) async fn put_acl(call: &mut Call) -> Outcome {
     let acl: AclInfo = call.body()?;
-    acl.policies.iter().try_for_each(|it| check_policy_type(it.policy_type.as_deref()))?;
+    acl.policies.iter().try_for_each(|policy| check_policy_type(policy.policy_type.as_deref()))?;
     let user = user_of(acl.subject.as_deref().unwrap_or(call.text("subject")))?;
     let policy = |entry: Entry| {
         let deny = is(&entry.decision, "Deny", "Allow")?;
         let source_ips = entry.source_ips.unwrap_or_default();
         Ok(Policy { resource: entry.resource, actions: entry.actions, source_ips, deny })
     };
-    let policies = acl.policies.into_iter().flat_map(|it| it.entries).map(policy);
+    let policies = acl.policies.into_iter().flat_map(|policy| policy.entries).map(policy);
     let policies = policies.collect::<Result<_, Rejection>>()?;
     change(call, user, Change::PutPolicies(Policies { policies })).await
 }
@@ -162,7 +162,7 @@ pub(in crate::remoting) async fn list(call: &mut Call) -> Outcome {
     let all = records(call, String::new()).await?;
     Ok(json(
         &all.iter()
-            .filter(|it| it.name.contains(call.text("filter").trim()))
+            .filter(|user| user.name.contains(call.text("filter").trim()))
             .map(user_info)
             .collect(),
     ))
@@ -170,8 +170,8 @@ pub(in crate::remoting) async fn list(call: &mut Call) -> Outcome {
 
 pub(in crate::remoting) async fn list_acls(call: &mut Call) -> Outcome {
     let all = records(call, String::new()).await?;
-    let wanted = all.iter().filter(|it| {
-        format!("{SUBJECT_PREFIX}{}", it.name).contains(call.text("subjectFilter").trim())
+    let wanted = all.iter().filter(|user| {
+        format!("{SUBJECT_PREFIX}{}", user.name).contains(call.text("subjectFilter").trim())
     });
     Ok(json(
         &wanted.filter_map(|record| acl_info(record, call.text("resourceFilter").trim())).collect(),
@@ -199,8 +199,10 @@ fn acl_info(record: &Record, resource: &str) -> Option<Value> {
         })
     };
     let policies = record.account.as_ref()?.policies.iter();
-    let entries: Vec<Value> =
-        policies.filter(|it| shown_resource(&it.resource).contains(resource)).map(entry).collect();
+    let entries: Vec<Value> = policies
+        .filter(|policy| shown_resource(&policy.resource).contains(resource))
+        .map(entry)
+        .collect();
     let subject = format!("{SUBJECT_PREFIX}{}", record.name);
     (!entries.is_empty()).then(|| json!({ "subject": subject, "policies": [{ "policyType": POLICY_TYPE, "entries": entries }] }))
 }

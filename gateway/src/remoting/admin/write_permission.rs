@@ -57,13 +57,14 @@ async fn update_all(
 ) -> Result<usize, Rejection> {
     call.authorize(operation, [Permission::cluster(Actions::UPDATE)])?;
     let broker: String = call.required("brokerName")?;
-    if !call.server.leaders.groups(&call.caller).await?.iter().any(|it| it.as_str() == broker) {
+    if !call.server.leaders.groups(&call.caller).await?.iter().any(|group| group.as_str() == broker)
+    {
         return Err(Rejection::invalid(format!("there is no broker {broker}")));
     }
     let mut hosts = queue_configs(call, "").await?;
     hosts.retain(|host| {
         host.broker_name == broker
-            && !host.topic.parse::<Topic>().is_ok_and(|it| queues::is_internal(&it))
+            && !host.topic.parse::<Topic>().is_ok_and(|topic| queues::is_internal(&topic))
     });
     let server = call.server.clone();
     let mut updates = Vec::new();

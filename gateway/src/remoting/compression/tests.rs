@@ -102,7 +102,10 @@ fn a_truncated_extended_or_changed_body_is_not_decompressed() {
             assert_eq!(plain(format, &extended), None, "{format:?}, {length} bytes more");
             let mut changed = packed.clone();
             changed[length] ^= 1;
-            assert!(plain(format, &changed).is_none_or(|it| it == text), "{format:?}, {length}");
+            assert!(
+                plain(format, &changed).is_none_or(|decoded| decoded == text),
+                "{format:?}, {length}"
+            );
         }
     }
 }

@@ -55,8 +55,12 @@ async fn committed(call: &Call, key: &CursorKey) -> Option<Value> {
     request.set_timeout(READ_TIMEOUT);
     let progress = call.server.admin.group_progress(request).await.ok()?.into_inner();
     let mut queues = progress.queues.iter();
-    match queues.find(|it| it.broker_name == broker.as_str() && it.queue_id == queue.id.0) {
+    match queues
+        .find(|progress| progress.broker_name == broker.as_str() && progress.queue_id == queue.id.0)
+    {
         Some(found) => Some(found.committed_offset.into()),
-        None => progress.error.is_none_or(|it| it.fate() == Fate::Rejected).then_some(Value::Null),
+        None => {
+            progress.error.is_none_or(|error| error.fate() == Fate::Rejected).then_some(Value::Null)
+        }
     }
 }

@@ -154,7 +154,8 @@ fn register(call: &mut Call) -> Result<(), Rejection> {
     proto::ClientId::check(&client_id)?;
     // Sets arrive in any order; sort them so that a reordering is not a change.
     consumers.sort_by(|a, b| a.group.cmp(&b.group));
-    let producers: BTreeSet<_> = producer_data_set.into_iter().map(|it| it.group_name).collect();
+    let producers: BTreeSet<_> =
+        producer_data_set.into_iter().map(|producer| producer.group_name).collect();
     call.server.clients.update(&call.connection, &call.caller, &call.frame, true, |client| {
         client.reply_address = call.own_client_id(&client_id);
         call.connection.identity.note_heartbeat(&client.reply_address, &consumers);
@@ -162,7 +163,8 @@ fn register(call: &mut Call) -> Result<(), Rejection> {
         client.producer_groups = producers.into_iter().collect();
         for before in std::mem::replace(&mut client.consumers, consumers) {
             if without_sub
-                && let Ok(at) = client.consumers.binary_search_by(|it| it.group.cmp(&before.group))
+                && let Ok(at) =
+                    client.consumers.binary_search_by(|consumer| consumer.group.cmp(&before.group))
             {
                 client.consumers[at].subscriptions = before.subscriptions;
             }

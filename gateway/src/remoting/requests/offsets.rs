@@ -31,8 +31,10 @@ pub(in crate::remoting) async fn query(call: &mut Call) -> Outcome {
         [Permission::group(group.as_str(), READ), on_topic(&queue.topic, READ)],
     )?;
     call.earlier_changes().await;
-    let zero_if_young =
-        call.frame.field("setZeroIfNotFound").is_none_or(|it| it.eq_ignore_ascii_case("true"));
+    let zero_if_young = call
+        .frame
+        .field("setZeroIfNotFound")
+        .is_none_or(|value| value.eq_ignore_ascii_case("true"));
     let query =
         classic::QueryOffset { group: group.to_string(), queue: wire(&queue), zero_if_young };
     let key = CursorKey { group, broker: call.broker_group().await?, queue };

@@ -187,7 +187,7 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
         route => route?,
     };
     let share = async |(group, writable): (BrokerName, u32), config: Option<QueueConfig>| {
-        let options = config.as_ref().and_then(|it| it.options.clone()).unwrap_or_default();
+        let options = config.as_ref().and_then(|config| config.options.clone()).unwrap_or_default();
         if let Some(config) = config.as_ref().filter(|config| config.version >= route.version) {
             let readable = config.read_queues;
             let writable = config.write_queues;
@@ -252,8 +252,10 @@ fn broker_data(call: &Call, group: &BrokerName, may_be_this_node: bool) -> Value
     if config.route == RemotingRoute::AccessPoint && may_be_this_node {
         addresses.insert(0, this_node());
     } else if let Some(view) = call.server.leaders.view().group(group) {
-        let alive = view.members.iter().filter(|it| it.alive && !it.client_address.is_empty());
-        addresses.extend(alive.map(|it| (it.node_id, it.address_at(listener).to_owned())));
+        let alive =
+            view.members.iter().filter(|member| member.alive && !member.client_address.is_empty());
+        addresses
+            .extend(alive.map(|member| (member.node_id, member.address_at(listener).to_owned())));
         let leader = view.leader_at(listener);
         let master =
             call.server.group_address(group, listener).or_else(|| leader.map(str::to_owned));

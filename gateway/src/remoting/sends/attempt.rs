@@ -115,7 +115,7 @@ async fn call_leader(
     let mut groups = response.groups.into_iter();
     let stored = response.sends.into_iter().map(|result| {
         let group =
-            |_| groups.next().and_then(|it| it.parse().ok()).unwrap_or(target.group.clone());
+            |_| groups.next().and_then(|name| name.parse().ok()).unwrap_or(target.group.clone());
         StoredPart {
             // An older leader names no queues.
             queue_id: queues.next().map_or(target.queue.0, |queue| queue.id),

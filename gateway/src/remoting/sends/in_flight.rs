@@ -64,7 +64,7 @@ mod tests {
         let queue = Queue { topic: "t".parse().unwrap(), id: QueueId(0) };
         let lane = Lane { connection: 1, group: "a".parse().unwrap(), queue, user: String::new() };
         let mut batches = InFlight::default();
-        let started: Vec<_> = outcomes.chars().map(|it| (batches.start(), it)).collect();
+        let started: Vec<_> = outcomes.chars().map(|outcome| (batches.start(), outcome)).collect();
         for (sequence, outcome) in started.into_iter().rev() {
             let lane = lane.clone();
             let maybe_stored = outcome == 'u';

@@ -220,7 +220,7 @@ fn register_producer(call: &Call, message: &mut classic::Message) -> Result<(), 
                 let groups = &mut client.producer_groups;
                 groups.extend(
                     group
-                        .filter(|it| !groups.contains(it) && groups.len() < PRODUCER_GROUPS)
+                        .filter(|group| !groups.contains(group) && groups.len() < PRODUCER_GROUPS)
                         .cloned(),
                 );
                 // Until the client gives its id, this tells the leader its user.

@@ -46,7 +46,7 @@ pub(super) async fn store(batch: &Batch) {
     let mut unfinished: Vec<_> =
         sends.iter().map(|send| Unfinished { send, is_partly_stored: false }).collect();
     loop {
-        let sends: Vec<_> = unfinished.iter().map(|it| it.send).collect();
+        let sends: Vec<_> = unfinished.iter().map(|unfinished| unfinished.send).collect();
         let attempts = attempt(&sends, keys.as_deref()).await;
         let refused = respond(batch, unfinished.into_iter().zip(attempts));
         let Some((_, refuser, _)) = refused.first() else { return };

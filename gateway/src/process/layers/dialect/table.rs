@@ -105,10 +105,11 @@ impl Dialect {
 
     /// Each key that has a value here, as RocketMQ writes it.
     pub(crate) fn report(&self, values: &Values) -> Vec<(&'static str, String)> {
-        let mapped = self.mapped.iter().map(|it| (it.theirs, it.value(values)));
-        let fixed = self.all_fixed().map(|it| (it.key, it.value(values)));
+        let mapped = self.mapped.iter().map(|mapping| (mapping.theirs, mapping.value(values)));
+        let fixed = self.all_fixed().map(|fixed| (fixed.key, fixed.value(values)));
         let all = mapped.chain(fixed);
-        all.filter_map(|(key, value)| Some((key, value.filter(|it| !it.is_empty())?))).collect()
+        all.filter_map(|(key, value)| Some((key, value.filter(|value| !value.is_empty())?)))
+            .collect()
     }
 }
 

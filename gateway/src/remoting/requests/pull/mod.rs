@@ -196,7 +196,7 @@ fn parse(call: &mut Call, header: &Header) -> Result<Parsed, Rejection> {
     let expression_type = text("expressionType");
     check_expression_type(expression_type)?;
     let offset: i64 = field("queueOffset").required()?;
-    let unsigned = |name| field(name).optional::<i64>().map(|it| u64::try_from(it?).ok());
+    let unsigned = |name| field(name).optional::<i64>().map(|number| u64::try_from(number?).ok());
     let commit = unsigned("commitOffset")?.filter(|_| flags & HAS_COMMIT != 0);
     let suspend = field("suspendTimeoutMillis").optional()?.filter(|_| flags & MAY_SUSPEND != 0);
     let wait = Duration::from_millis(suspend.unwrap_or(0)).min(limits::LONG_POLL_MAX);

@@ -138,7 +138,10 @@ impl ParkedPulls {
 
 /// Completes at the first change after this call.
 fn next_change_of_users(server: &Server) -> impl Future<Output = ()> {
-    let users = server.authorizer.as_ref().map(|it| (it.users(), it.users().generation()));
+    let users = server
+        .authorizer
+        .as_ref()
+        .map(|authorizer| (authorizer.users(), authorizer.users().generation()));
     async move {
         match users {
             Some((users, generation)) => users.until_changed(generation).await,
