@@ -154,10 +154,8 @@ pub fn merge_topics<'a>(
         };
         let (newer, older) =
             if known.version <= route.version { (route, &*known) } else { (&*known, route) };
-        *known = match route.topic.is_dead_letters() || newer.version == REBUILT_VERSION {
-            true => merge_placements(newer, older),
-            false => Arc::clone(newer),
-        };
+        let merges_placements = route.topic.is_dead_letters() || newer.version == REBUILT_VERSION;
+        *known = if merges_placements { merge_placements(newer, older) } else { Arc::clone(newer) };
     }
     newest
 }

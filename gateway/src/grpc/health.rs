@@ -21,10 +21,8 @@ pub(super) async fn report(
     let mut reported = None;
     let mut is_closed = false;
     loop {
-        let status = match !is_closed && is_ready() {
-            true => ServingStatus::Serving,
-            false => ServingStatus::NotServing,
-        };
+        let is_serving = !is_closed && is_ready();
+        let status = if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing };
         if reported.replace(status) != Some(status) {
             for service in &services {
                 reporter.set_service_status(*service, status).await;

@@ -55,9 +55,10 @@ async fn fill_queue(socket: &Socket) -> io::Result<Option<TcpStream>> {
     // The shortest queue holds one connection.
     socket.listen(0)?;
     let bound = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::Unsupported)?;
-    let hosts: Vec<IpAddr> = match bound.ip().is_unspecified() {
-        true => vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()],
-        false => vec![bound.ip()],
+    let hosts: Vec<IpAddr> = if bound.ip().is_unspecified() {
+        vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]
+    } else {
+        vec![bound.ip()]
     };
     let addresses = Vec::from_iter(hosts.into_iter().map(|ip| SocketAddr::new(ip, bound.port())));
     let mut last = None;

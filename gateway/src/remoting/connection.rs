@@ -251,10 +251,9 @@ impl Connection {
             awaited.insert(opaque, sender);
         }
 
-        let response = match self.send(Frame { opaque, ..request }) {
-            true => timeout(within, response).await.ok().and_then(Result::ok),
-            false => None,
-        };
+        let is_sent = self.send(Frame { opaque, ..request });
+        let response =
+            if is_sent { timeout(within, response).await.ok().and_then(Result::ok) } else { None };
         self.awaited().remove(&opaque);
         response
     }

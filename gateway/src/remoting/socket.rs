@@ -101,9 +101,10 @@ pub(super) async fn serve(server: Arc<Server>, lanes: Arc<Lanes>, mut io: Io) {
         // The client's last commits must complete before its departure makes other consumers take
         // over its queues.
         let _elapsed = timeout(DRAIN_TIMEOUT, permits.drained()).await;
-        match is_released {
-            true => server.clients.keep_until_next_heartbeat(connection.id),
-            false => server.clients.remove(connection.id),
+        if is_released {
+            server.clients.keep_until_next_heartbeat(connection.id);
+        } else {
+            server.clients.remove(connection.id);
         }
         // Java 4 fails its open requests after a reset, and retries most. After an orderly close it
         // lets them time out.

@@ -87,11 +87,13 @@ pub(crate) fn rotation<'a>(
     let mut order = Vec::with_capacity(names.len());
     let mut unreachable = Vec::new();
     for (at, name) in names.iter().enumerate() {
-        match is_reachable(name, at == home) {
-            true if at == home => order.insert(0, (*name, true)),
-            true => order.push((*name, true)),
-            false if at == home => unreachable.insert(0, (*name, false)),
-            false => unreachable.push((*name, false)),
+        let is_home = at == home;
+        let reachable = is_reachable(name, is_home);
+        let list = if reachable { &mut order } else { &mut unreachable };
+        if is_home {
+            list.insert(0, (*name, reachable));
+        } else {
+            list.push((*name, reachable));
         }
     }
     // The fallback groups rotate too.
@@ -173,9 +175,12 @@ mod tests {
     fn order(turn: u64, preferred: Option<&str>, down: &[&str]) -> String {
         let route = route(&[("broker-a", 1), ("broker-b", 1), ("broker-c", 1)]);
         let preferred: Option<BrokerName> = preferred.map(|name| name.parse().expect("valid"));
-        let letter = |(name, reachable): &(&BrokerName, bool)| match reachable {
-            true => name.as_str()[7..].to_uppercase(),
-            false => name.as_str()[7..].to_owned(),
+        let letter = |(name, reachable): &(&BrokerName, bool)| {
+            if *reachable {
+                name.as_str()[7..].to_uppercase()
+            } else {
+                name.as_str()[7..].to_owned()
+            }
         };
         let names: Vec<_> = route.placement.iter().map(|(name, _)| name).collect();
         rotation(&names, turn, preferred.as_ref(), |name, _| !down.contains(&name.as_str()))

@@ -50,9 +50,11 @@ impl AccessPoint {
         let mut pauses = None;
         loop {
             let route = self.topic(caller, &head.topic, false).await?;
-            let keys = match head.message_group.is_some() && route.placement.len() > 1 {
-                true => cache.current(forwarder, &route).await,
-                false => cache.current_if_known(forwarder, &route).await,
+            let needs_keys = head.message_group.is_some() && route.placement.len() > 1;
+            let keys = if needs_keys {
+                cache.current(forwarder, &route).await
+            } else {
+                cache.current_if_known(forwarder, &route).await
             };
             let owner = match &head.message_group {
                 Some(name) => Some(ordered_queue(&route, keys.as_deref(), name).0),
@@ -109,11 +111,10 @@ impl AccessPoint {
             .map_or(&[][..], |placement| &placement.queues);
         let placed: Vec<BrokerName> =
             placed.iter().flat_map(|queue| queue.broker_name.parse()).collect();
-        let open: Vec<_> = match placed.is_empty() {
-            true => {
-                route.placement.iter().filter(|host| host.1 > 0).map(|(name, _)| name).collect()
-            }
-            false => placed.iter().collect(),
+        let open: Vec<_> = if placed.is_empty() {
+            route.placement.iter().filter(|(_, queues)| *queues > 0).map(|(name, _)| name).collect()
+        } else {
+            placed.iter().collect()
         };
         let groups = self.rotate(&open, wanted, &sending.head.message_id);
         let mut reachable_after = groups.iter().skip(1).map(|(_, reachable)| *reachable);

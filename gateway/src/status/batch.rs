@@ -27,9 +27,10 @@ pub(crate) fn join(parts: Vec<(Vec<usize>, SendMessageResponse)>) -> SendMessage
     let mut entries = BTreeMap::new();
     let mut errors = Vec::new();
     for (positions, response) in parts {
-        match code(&response) == Code::Ok {
-            true => entries.extend(positions.into_iter().zip(response.entries)),
-            false => errors.push(response.status.unwrap_or_default()),
+        if code(&response) == Code::Ok {
+            entries.extend(positions.into_iter().zip(response.entries));
+        } else {
+            errors.push(response.status.unwrap_or_default());
         }
     }
     let is_unknown =

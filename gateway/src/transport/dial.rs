@@ -53,10 +53,9 @@ impl Transport {
         if listener.ip().is_unspecified() {
             // `[::]` can be bound, and accepts IPv4, where IPv6 is disabled and `::1` is missing.
             let is_ipv6 = listener.is_ipv6() && UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
-            listener.set_ip(match is_ipv6 {
-                true => Ipv6Addr::LOCALHOST.into(),
-                false => Ipv4Addr::LOCALHOST.into(),
-            });
+            let loopback =
+                if is_ipv6 { Ipv6Addr::LOCALHOST.into() } else { Ipv4Addr::LOCALHOST.into() };
+            listener.set_ip(loopback);
         }
         self.0.own_address.get_or_init(|| (advertised.to_owned(), listener));
     }

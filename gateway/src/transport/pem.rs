@@ -36,10 +36,12 @@ pub(super) fn private_key(path: &Path) -> io::Result<PrivateKeyDer<'static>> {
     let bytes = fs::read(path)?;
     let text = normalized(&bytes);
     let key = PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
-        let why = match text.contains("PRIVATE KEY") {
-            true => CORRUPT,
-            false if text.contains("BEGIN CERTIFICATE") => "it holds a certificate, and no key",
-            false => "it holds no private key",
+        let why = if text.contains("PRIVATE KEY") {
+            CORRUPT
+        } else if text.contains("BEGIN CERTIFICATE") {
+            "it holds a certificate, and no key"
+        } else {
+            "it holds no private key"
         };
         invalid(conversion(path, &bytes, &text, Content::Key).unwrap_or(why.into()))
     })?;

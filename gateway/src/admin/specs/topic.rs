@@ -93,9 +93,10 @@ impl Fanout {
             || !change.hosts.is_empty()
             || !change.accepts.is_empty()
             || change.names_deduplication();
-        let layout = match changes_route {
-            true => self.edited_layout(caller, &topic, &change, moves_to, &versions).await?,
-            false => self.layout(caller, &topic, before, &versions.holders()).await?,
+        let layout = if changes_route {
+            self.edited_layout(caller, &topic, &change, moves_to, &versions).await?
+        } else {
+            self.layout(caller, &topic, before, &versions.holders()).await?
         };
         let old = &layout.stored;
         let known = old.retention().version.max(old.attributes_version());

@@ -147,9 +147,10 @@ impl Fanout {
         let broker = &write.broker;
         let route = update.route.get_or_insert_default();
         route.create_only = create_only;
-        let error = match write.level < queues::LEVEL {
-            true => self.call::<calls::PutTopic>(caller, broker, route.clone()).await?.error,
-            false => self.call::<calls::UpdateTopic>(caller, broker, update).await?.error,
+        let error = if write.level < queues::LEVEL {
+            self.call::<calls::PutTopic>(caller, broker, route.clone()).await?.error
+        } else {
+            self.call::<calls::UpdateTopic>(caller, broker, update).await?.error
         };
         error.map_or(Ok(()), Err)
     }

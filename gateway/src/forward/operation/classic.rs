@@ -61,10 +61,10 @@ impl<const BULK: bool> Operation for Classic<BULK> {
         group: &BrokerName,
         request: &ReaderRequest,
     ) -> Option<Result<Response, Status>> {
-        match BULK {
-            true => None,
-            false => connection.classic.call(&connection.channel, caller, group, request).await,
+        if BULK {
+            return None;
         }
+        connection.classic.call(&connection.channel, caller, group, request).await
     }
 
     async fn remote(

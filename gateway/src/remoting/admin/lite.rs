@@ -320,10 +320,12 @@ async fn bound_group(call: &mut Call, operation: &'static str) -> Result<BoundGr
     if let Some(parent) = attributes.released.bind_topic {
         return Ok(BoundGroup { group, parent, is_wildcard: attributes.wildcard.is_some() });
     }
-    Err(match groups::list(call).await?.iter().any(|config| config.group == group.as_str()) {
-        true => Rejection::invalid(format!("consumer group {group} has no lite.bind.topic")),
-        false => Rejection::group_not_found(format!("there is no consumer group {group}")),
-    })
+
+    let exists = groups::list(call).await?.iter().any(|config| config.group == group.as_str());
+    if !exists {
+        return Err(Rejection::group_not_found(format!("there is no consumer group {group}")));
+    }
+    Err(Rejection::invalid(format!("consumer group {group} has no lite.bind.topic")))
 }
 
 impl Parents {

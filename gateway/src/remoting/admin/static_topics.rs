@@ -120,9 +120,11 @@ fn quote_number_keys(body: &[u8]) -> Vec<u8> {
     for part in body.split_inclusive(|byte| matches!(byte, b'{' | b',')) {
         let (key, rest) =
             part.split_at(part.iter().take_while(|byte| byte.is_ascii_digit()).count());
-        match !key.is_empty() && rest.starts_with(b":") {
-            true => quoted.extend([b"\"", key, b"\"", rest].concat()),
-            false => quoted.extend(part),
+        let is_number_key = !key.is_empty() && rest.starts_with(b":");
+        if is_number_key {
+            quoted.extend([b"\"", key, b"\"", rest].concat());
+        } else {
+            quoted.extend(part);
         }
     }
     quoted

@@ -142,9 +142,10 @@ async fn store(call: &Call, key: &CursorKey, offset: u64, is_consumer: bool) -> 
     let mut stored = commit(Rewind::Never).await?;
     // A tool may replace a reset, and a consumer must follow it. A leader of an older release
     // reports no offset.
-    let needs_rewind = match stored.moved {
-        true => is_awaited && !is_consumer,
-        false => stored.offset.is_none_or(|stored| stored > offset),
+    let needs_rewind = if stored.moved {
+        is_awaited && !is_consumer
+    } else {
+        stored.offset.is_none_or(|stored| stored > offset)
     };
     if needs_rewind {
         if is_awaited && call.connection.phase() == Phase::Closed {

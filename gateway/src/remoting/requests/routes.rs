@@ -132,9 +132,10 @@ pub(in crate::remoting) async fn cluster(call: &mut Call) -> Outcome {
 async fn template(call: &mut Call) -> Result<Vec<Share>, Rejection> {
     call.authorize("GetRouteInfo", [])?;
     let groups = call.server.leaders.groups(&call.caller).await?;
-    let queues = match call.server.leaders.is_available(&groups[0]) {
-        true => call.at(&groups[0], Operation::Describe(String::new())).await?.auto_create_queues,
-        false => 0,
+    let queues = if call.server.leaders.is_available(&groups[0]) {
+        call.at(&groups[0], Operation::Describe(String::new())).await?.auto_create_queues
+    } else {
+        0
     };
     // Go would keep the empty route for a topic that is created a moment later.
     if queues == 0 && call.frame.language == "GO" {
@@ -142,9 +143,12 @@ async fn template(call: &mut Call) -> Result<Vec<Share>, Rejection> {
             "topics are not created on use: auto_create_topics is off",
         ));
     }
-    let share = |(index, group)| match index == 0 && queues > 0 {
-        true => Share::plain(group, queues, READ | WRITE | INHERIT),
-        false => Share::plain(group, 0, 0),
+    let share = |(index, group)| {
+        if index == 0 && queues > 0 {
+            Share::plain(group, queues, READ | WRITE | INHERIT)
+        } else {
+            Share::plain(group, 0, 0)
+        }
     };
     Ok(groups.into_iter().enumerate().map(share).collect())
 }

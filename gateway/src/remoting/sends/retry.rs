@@ -50,9 +50,10 @@ pub(super) async fn store(batch: &Batch) {
         let attempts = attempt(&sends, keys.as_deref()).await;
         let refused = respond(batch, unfinished.into_iter().zip(attempts));
         let Some((_, refuser, _)) = refused.first() else { return };
-        keys = match pauses.wait().await {
-            true => redirecting(batch, leaders.refresh_keys(topic, Some(refuser)).await),
-            false => None,
+        keys = if pauses.wait().await {
+            redirecting(batch, leaders.refresh_keys(topic, Some(refuser)).await)
+        } else {
+            None
         };
         if keys.is_none() {
             return refused.into_iter().for_each(|(send, _, why)| send.refuse(batch, why));
@@ -74,9 +75,10 @@ struct Unfinished<'a> {
 
 impl Unfinished<'_> {
     fn refuse(&self, batch: &Batch, rejection: Rejection) {
-        match self.is_partly_stored {
-            true => batch.refuse(self.send, partly_stored(&rejection.remark).into()),
-            false => batch.refuse(self.send, rejection),
+        if self.is_partly_stored {
+            batch.refuse(self.send, partly_stored(&rejection.remark).into());
+        } else {
+            batch.refuse(self.send, rejection);
         }
     }
 }

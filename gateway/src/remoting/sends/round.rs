@@ -98,9 +98,10 @@ fn respond(batches: Vec<Batch>, result: RoundResult) -> Outcome {
     for batch in batches {
         match results.next().unwrap_or_default() {
             result if result.sends.len() == batch.sends.len() => {
-                match result.sends.iter().any(is_misplaced) {
-                    true => unfinished.push(keep_misplaced(batch, result)),
-                    false => finished.push((batch, result)),
+                if result.sends.iter().any(is_misplaced) {
+                    unfinished.push(keep_misplaced(batch, result));
+                } else {
+                    finished.push((batch, result));
                 }
             }
             BatchResult { maybe_stored, .. } => unfinished.push(Batch { maybe_stored, ..batch }),
@@ -134,9 +135,10 @@ fn keep_misplaced(mut batch: Batch, result: BatchResult) -> Batch {
     let results = result.sends.into_iter().zip(result.queue_ids);
     for (send, (mut result, queue_id)) in std::mem::take(&mut batch.sends).into_iter().zip(results)
     {
-        match is_misplaced(&result) {
-            true => batch.sends.push(send),
-            false => responses.push(&batch, &send, queue_id, &mut result),
+        if is_misplaced(&result) {
+            batch.sends.push(send);
+        } else {
+            responses.push(&batch, &send, queue_id, &mut result);
         }
     }
     responses.send();

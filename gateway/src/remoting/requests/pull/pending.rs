@@ -110,10 +110,11 @@ impl PendingPull {
                 &request.group,
                 &request.queue.topic,
             )?;
-            match own.version >= request.subscription_version {
-                true => own.filter,
+            if own.version >= request.subscription_version {
+                own.filter
+            } else {
                 // A rebalance raises the version, and the next heartbeat may be 30 s away.
-                false => request.checks_tags.then(|| filter("TAG", "*")),
+                request.checks_tags.then(|| filter("TAG", "*"))
             }
         };
         let local = call.server.leaders.replica_of(&self.broker);
@@ -193,10 +194,12 @@ impl PendingPull {
     /// Responds without messages, because the connection ends.
     pub(super) fn cancel(&self) {
         // After any other response the client pulls again at once, and that pull could be lost.
-        self.call.respond(match self.call.connection.follows_go_away.load(Ordering::Relaxed) {
-            true => Ok(self.nothing(ResponseStatus::NoNewMessage)),
-            false => Err(Rejection::unavailable("this node is closing the connection; pull again")),
-        });
+        let outcome = if self.call.connection.follows_go_away.load(Ordering::Relaxed) {
+            Ok(self.nothing(ResponseStatus::NoNewMessage))
+        } else {
+            Err(Rejection::unavailable("this node is closing the connection; pull again"))
+        };
+        self.call.respond(outcome);
     }
 
     /// `None` if the pull must wait at this node's broker, or is outdated.
