@@ -16,7 +16,7 @@ use tracing::debug;
 
 use super::{
     call_stream::CallStream,
-    streamed::{Acks, ClassicCalls, Rounds, Sends},
+    streamed::{Acks, ClassicCalls, ForwardedRounds, Sends},
 };
 use crate::transport::Transport;
 
@@ -75,7 +75,7 @@ pub(crate) struct Connection {
     pub(super) sends: CallStream<Sends>,
     pub(super) acks: CallStream<Acks>,
     pub(super) classic: CallStream<ClassicCalls>,
-    pub(super) rounds: CallStream<Rounds>,
+    pub(super) rounds: CallStream<ForwardedRounds>,
 }
 
 #[derive(Debug, Default)]

@@ -141,10 +141,10 @@ impl Streamed for ClassicCalls {
     }
 }
 
-/// The rounds of classic sends.
-pub(super) struct Rounds;
+/// The rounds of classic sends that go to a leader on another node.
+pub(super) struct ForwardedRounds;
 
-impl Streamed for Rounds {
+impl Streamed for ForwardedRounds {
     type Request = Round;
     type Call = Round;
     type Response = RoundResult;
