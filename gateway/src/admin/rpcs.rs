@@ -49,7 +49,8 @@ declare! {
         audit: |r| {
             let attributes = r.attributes.clone().unwrap_or_default();
             let subject = Subject::Attributes(attributes.kind());
-            Change::new("PutAttributes", subject, changes::kind(attributes.kind()), &attributes.name)
+            let kind = changes::kind(attributes.kind());
+            Change::new("PutAttributes", subject, kind, &attributes.name)
         },
         route: custom(Fanout::set_attributes),
     }
@@ -142,7 +143,8 @@ declare! {
             [Permission::group(r.config.as_ref().map_or("", |config| &config.group), PUT)]
         },
         audit: |r| {
-            Change::group("PutGroup", Subject::Group, r.config.as_ref().map_or("", |config| &config.group))
+            let name = r.config.as_ref().map_or("", |config| &config.group);
+            Change::group("PutGroup", Subject::Group, name)
         },
         route: custom(Fanout::set_group_config),
     }
@@ -248,7 +250,9 @@ declare! {
         route: custom(Fanout::browse),
     }
     ScanMessages {
-        permissions: |r| [Permission::topic(r.query.as_ref().map_or("", |query| &query.topic), GET)],
+        permissions: |r| {
+            [Permission::topic(r.query.as_ref().map_or("", |query| &query.topic), GET)]
+        },
         route: custom(Fanout::scan),
     }
     TrackMessage {

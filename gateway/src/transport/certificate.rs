@@ -30,9 +30,8 @@ impl Certificate {
     }
 
     fn read_fields(fields: &mut BERReaderSeq<'_, '_>) -> ASN1Result<Self> {
-        let version = fields.read_optional(|field| {
-            field.read_tagged(Tag::context(0), |version| version.read_u8())
-        })?;
+        let version = fields
+            .read_optional(|field| field.read_tagged(Tag::context(0), |reader| reader.read_u8()))?;
         let _serial = fields.next().read_der()?;
         let _algorithm = fields.next().read_der()?;
         let issuer = fields.next().read_der()?;

@@ -182,7 +182,14 @@ fn java_hash(text: &str) -> i32 {
 /// One entry per client, although it may be connected to several nodes.
 fn connections(clients: &[Client]) -> Vec<Value> {
     let by_id: BTreeMap<_, _> = clients.iter().map(|client| (&client.client_id, client)).collect();
-    let connection = |client: &Client| json!({ "clientId": client.client_id, "clientAddr": client.address, "language": client.language, "version": client.version });
+    let connection = |client: &Client| {
+        json!({
+            "clientId": client.client_id,
+            "clientAddr": client.address,
+            "language": client.language,
+            "version": client.version,
+        })
+    };
     by_id.into_values().map(connection).collect()
 }
 
