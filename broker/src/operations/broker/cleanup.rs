@@ -85,7 +85,7 @@ impl Metrics {
         groups.retain(|group| !has_group(group) && !self.active_groups.lock().contains_key(group));
         if !topics.is_empty() || !groups.is_empty() {
             self.retain(&mut |topic, group| {
-                !topics.contains(topic) && group.is_none_or(|it| !groups.contains(it))
+                !topics.contains(topic) && group.is_none_or(|group| !groups.contains(group))
             });
         }
     }

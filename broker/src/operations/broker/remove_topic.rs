@@ -21,7 +21,7 @@ impl Broker {
     ) -> Result<(), Error> {
         self.await_clients_and_state(deadline).await?;
         let pending = self.pending_of(&topic);
-        if pending.iter().any(|it| it.kind() == Kind::WritableQueues) {
+        if pending.iter().any(|work| work.kind() == Kind::WritableQueues) {
             return Err(Error::Rejected(Rejection::TopicOpen));
         }
         if !pending.is_empty() {

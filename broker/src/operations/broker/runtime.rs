@@ -27,8 +27,9 @@ impl Broker {
         let member = |member: &raft::Member| format!("{}={}", member.node_id, member.raft_addr);
         let members: Vec<String> = status.members.iter().map(member).collect();
         let round_trips = self.replica.group.round_trips().into_iter();
-        let round_trips: Vec<_> =
-            round_trips.map(|(id, it)| format!("{id}={}", it.as_micros())).collect();
+        let round_trips: Vec<_> = round_trips
+            .map(|(id, round_trip)| format!("{id}={}", round_trip.as_micros()))
+            .collect();
         // Lock once: one statement must not lock the registry twice.
         let (consumers, producers) = {
             let clients = self.clients.registry();
@@ -90,9 +91,8 @@ impl Broker {
         ];
         let expiry = self.replica.metrics.transport.get().and_then(Transport::certificate_expiry);
         table.extend(expiry.map(|time| ("certificateExpiry", time.0.to_string())));
-        table.extend(
-            self.replica.metrics.name_servers.entries().into_iter().filter(|it| !it.1.is_empty()),
-        );
+        let name_servers = self.replica.metrics.name_servers.entries().into_iter();
+        table.extend(name_servers.filter(|(_, value)| !value.is_empty()));
         table.extend(raft::BootId::current().map(|id| (MACHINE_ID, format!("{:032x}", id.0))));
         table.extend(seen_brokers::runtime_entry(self.replica.effective_config()));
         table.extend(standby::entries(&self.replica.standby_status()));
@@ -137,7 +137,7 @@ fn rate_entries(rates: &Rates) -> [(&'static str, String); 7] {
         *hits = hits.min(*misses);
         *misses -= *hits;
     }
-    let of_minute = |series| format!("{:.1}", rates.windows(&series, |it| it.messages).0[1]);
+    let of_minute = |series| format!("{:.1}", rates.windows(&series, |count| count.messages).0[1]);
     [
         ("putTps", windows(rates.put_windows())),
         ("getFoundTps", windows(rates.got_windows())),

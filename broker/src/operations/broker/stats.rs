@@ -61,7 +61,7 @@ impl Broker {
             self.view.read(|state| {
                 state
                     .topic(topic)
-                    .is_some_and(|it| it.config().accepts.contains(&MessageType::Priority))
+                    .is_some_and(|topic| topic.config().accepts.contains(&MessageType::Priority))
             })
         };
         // Each pair's lag, and its queues with unconsumed messages.

@@ -21,8 +21,10 @@ impl CatalogOps {
         topic: &Topic,
         changes: TopicOptions,
     ) -> Result<Option<Bytes>, Error> {
-        let old =
-            self.view.read(|it| it.catalog.options_of_topic(topic).cloned()).unwrap_or_default();
+        let old = self
+            .view
+            .read(|state| state.catalog.options_of_topic(topic).cloned())
+            .unwrap_or_default();
         let new = old.clone().changed(changes);
 
         // A leader of an earlier release would drop the option with its next change.
@@ -101,7 +103,9 @@ impl CatalogOps {
     pub(crate) fn without_disabled_notifications(&self, mut pushes: Vec<Push>) -> Vec<Push> {
         pushes.retain(|push| {
             let Some(Content::GroupChanged(group)) = &push.content else { return true };
-            !group.parse().is_ok_and(|group| self.has_option(&group, |it| it.notify_disabled))
+            !group
+                .parse()
+                .is_ok_and(|group| self.has_option(&group, |options| options.notify_disabled))
         });
         pushes
     }

@@ -73,8 +73,9 @@ impl CatalogOps {
     fn would_drop_deduplication(&self, topic: &Topic, config: &TopicConfig) -> bool {
         self.view.read(|state| {
             let history = state.catalog.placement_history(topic);
-            let placement =
-                history.filter(|it| it.deduplication().is_some()).and_then(|it| it.placement());
+            let placement = history
+                .filter(|history| history.deduplication().is_some())
+                .and_then(|history| history.placement());
             placement.is_some_and(|placement| placement.queues != writable_hosts(config))
         })
     }

@@ -40,14 +40,14 @@ impl CatalogOps {
         other_hosts: Option<&OtherHosts>,
         keys: Option<&TopicKeys>,
     ) -> Result<Route, Error> {
-        let other_hosts = other_hosts.filter(|it| it.encoded_len() <= OTHER_HOSTS_BYTES);
+        let other_hosts = other_hosts.filter(|hosts| hosts.encoded_len() <= OTHER_HOSTS_BYTES);
         let config = self.topic_config(spec)?;
         Ok(Route {
             keys: keys.map(|keys| self.route_keys(&spec.topic, &config, keys)).transpose()?,
             config,
             counts,
             options: self.changed_topic_options(&spec.topic, options)?,
-            other_hosts: other_hosts.map_or(Bytes::new(), |it| it.encode_to_vec().into()),
+            other_hosts: other_hosts.map_or(Bytes::new(), |hosts| hosts.encode_to_vec().into()),
         })
     }
 
@@ -58,7 +58,9 @@ impl CatalogOps {
         keys: &TopicKeys,
     ) -> Result<RouteKeys, Error> {
         let placement = keys.placement.as_ref();
-        if !placement.is_some_and(|it| it.is_valid() && it.queues == writable_hosts(config)) {
+        if !placement.is_some_and(|placement| {
+            placement.is_valid() && placement.queues == writable_hosts(config)
+        }) {
             return Err(Error::BadSetting { field: "keys", why: "must fit the writable queues" });
         }
 
@@ -105,7 +107,10 @@ impl CatalogOps {
             PutSpec::Topic(put) => {
                 let topic = put.topic.clone();
                 let is_copy = put.is_copy;
-                let retention = put.retention.as_ref().map(|it| (it.value.ms, it.value.bytes));
+                let retention = put
+                    .retention
+                    .as_ref()
+                    .map(|retention| (retention.value.ms, retention.value.bytes));
                 self.replica.administer(&Command::PutTopicSpec(put.into()), deadline).await?;
                 tracing::info!(%topic, is_copy, "topic set");
                 if let Some((ms, bytes)) = retention {

@@ -117,7 +117,8 @@ async fn send(admin: &impl Admin, notices: &[(Notice, Timestamp)]) -> Vec<Notice
         }
         let mut request = tonic::Request::new(add);
         request.set_timeout(CALL_TIMEOUT);
-        let response = admin.add_subscriptions(request).await.map(|it| it.into_inner().error);
+        let response =
+            admin.add_subscriptions(request).await.map(|response| response.into_inner().error);
         if !matches!(response, Ok(None)) {
             debug!(%host, ?response, "failed to share subscriptions; will retry");
             break;

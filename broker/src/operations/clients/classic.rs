@@ -83,7 +83,8 @@ impl ClientOps {
         relay: Relay,
         deadline: Instant,
     ) -> Result<Option<Frame>, Error> {
-        let consumes = relay.request.as_ref().is_some_and(|it| it.code == CONSUME_MESSAGE_DIRECTLY);
+        let consumes =
+            relay.request.as_ref().is_some_and(|request| request.code == CONSUME_MESSAGE_DIRECTLY);
         if consumes && self.replica.effective_config().has_admin_secret() {
             return Err(Error::BadSetting {
                 field: "admin.secret_file",
@@ -114,7 +115,8 @@ impl ClientOps {
             self.authorizer.get()?.permits(&client.reply_address, source, &permission)
         };
         let members = self.classic.producers(group);
-        let mut members: Vec<_> = members.iter().map(|(id, it)| (*id, may_publish(it))).collect();
+        let mut members: Vec<_> =
+            members.iter().map(|(id, client)| (*id, may_publish(client))).collect();
         members.retain(|(id, may)| *may != Some(false) && self.classic.is_reachable(*id));
         members.shuffle(&mut rand::rng());
         members.sort_by_key(|(_, may)| may.is_none());
@@ -154,7 +156,7 @@ impl ClientOps {
     pub(crate) fn check_broadcasting(&self, group: &ConsumerGroup) -> Result<(), Error> {
         let broadcasting = || {
             let members = self.classic.consumers(group.as_str());
-            members.iter().filter_map(|it| consumer(it, group.as_str())).any(broadcasts)
+            members.iter().filter_map(|client| consumer(client, group.as_str())).any(broadcasts)
         };
         if self.catalog.has_option(group, |options| options.broadcast_disabled) && broadcasting() {
             return Err(Error::BroadcastDisabled(group.clone()));

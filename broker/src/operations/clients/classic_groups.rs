@@ -94,7 +94,8 @@ impl Groups {
         new: Option<&Arc<Client>>,
     ) {
         let old = old.into_iter().flat_map(|client| &client.consumers);
-        let mut left: HashMap<_, _> = old.map(|it| (it.group.as_str(), it)).collect();
+        let mut left: HashMap<_, _> =
+            old.map(|consumer| (consumer.group.as_str(), consumer)).collect();
         if let Some(client) = new {
             for (index, consumer) in client.consumers.iter().enumerate() {
                 if left.remove(consumer.group.as_str()) != Some(consumer) {
@@ -116,7 +117,7 @@ impl Groups {
             let group = self.groups.get_mut(&name).expect("only this removes groups");
             let mut newest = BTreeMap::new();
             let mut conflicts = BTreeSet::new();
-            for to in group.members.values().flat_map(|it| &it.consumer().subscriptions) {
+            for to in group.members.values().flat_map(|member| &member.consumer().subscriptions) {
                 let known = newest.entry(&to.topic).or_insert(to);
                 conflicts.extend((known.filter != to.filter).then(|| to.topic.clone()));
                 if to.version >= known.version {

@@ -216,7 +216,10 @@ impl ClassicClients {
     /// Whether the access point of a connection takes pushes. The clients of one that has stopped
     /// stay registered for a while, and a request to them would only time out.
     pub(super) fn is_reachable(&self, id: ConnectionId) -> bool {
-        self.lock().access_points.get(&id.boot_id).is_some_and(|it| !it.has_stopped())
+        self.lock()
+            .access_points
+            .get(&id.boot_id)
+            .is_some_and(|access_point| !access_point.has_stopped())
     }
 
     /// Sends a push to a client and waits for the outcome. `None` if it did not arrive in time.
@@ -244,7 +247,7 @@ impl ClassicClients {
         let by_client: HashMap<String, ConnectionId> = table
             .groups
             .members(group)
-            .map(|(id, it)| (it.client.client_id.clone(), *id))
+            .map(|(id, member)| (member.client.client_id.clone(), *id))
             .collect();
         for (client, connection) in by_client {
             let Some(content) = push(&table.clients[&connection]) else { continue };
@@ -269,7 +272,7 @@ impl ClassicClients {
 
     /// The connections of a consumer group's members. A client may have several.
     pub(crate) fn consumers(&self, group: &str) -> Vec<Arc<Client>> {
-        self.lock().groups.members(group).map(|(_, it)| Arc::clone(&it.client)).collect()
+        self.lock().groups.members(group).map(|(_, member)| Arc::clone(&member.client)).collect()
     }
 
     /// The same, each with its registration in that group.

@@ -51,8 +51,9 @@ impl ClientOps {
         self.view.read(|state| {
             for queue in queues {
                 let holder = state.lock_holder(&group, &queue);
-                let name =
-                    holder.filter(|it| is_same_client(state, it, &client)).unwrap_or(&client);
+                let name = holder
+                    .filter(|holder| is_same_client(state, holder, &client))
+                    .unwrap_or(&client);
                 parts.entry(name.clone()).or_default().push(queue);
             }
         });

@@ -44,7 +44,9 @@ impl ClientOps {
             for consumer in &client.consumers {
                 names.groups.extend(consumer.group.parse());
                 let topics = consumer.subscriptions.iter();
-                names.topics.extend(topics.filter_map(|it| it.topic.parse().ok()));
+                names
+                    .topics
+                    .extend(topics.filter_map(|subscription| subscription.topic.parse().ok()));
             }
         }
         names

@@ -285,7 +285,8 @@ impl Conflict {
         group: &ConsumerGroup,
         members: &BTreeMap<&ClientId, &Subscriptions>,
     ) -> Vec<Self> {
-        let mut topics: Vec<&Topic> = members.values().flat_map(|it| it.keys()).collect();
+        let mut topics: Vec<&Topic> =
+            members.values().flat_map(|subscriptions| subscriptions.keys()).collect();
         topics.sort();
         topics.dedup();
         let mut found = Vec::new();

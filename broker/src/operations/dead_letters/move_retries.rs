@@ -40,8 +40,11 @@ impl DeadLetterOps {
             return BTreeSet::new();
         }
         let mut receiving = self.clients.current_filters.subscriptions();
-        for (_, client) in
-            self.clients.registry().iter().filter(|it| it.1.kind != ClientType::PullConsumer)
+        for (_, client) in self
+            .clients
+            .registry()
+            .iter()
+            .filter(|(_, client)| client.kind != ClientType::PullConsumer)
         {
             if let Some(group) = &client.group {
                 receiving.extend(client.topics.keys().map(|topic| (group.clone(), topic.clone())));
@@ -65,14 +68,15 @@ impl DeadLetterOps {
     ) -> Result<bool, Error> {
         let queue = Queue { topic: remoting::retry_topic(&group), id: SendBack::QUEUE };
         let held = self.view.queue_range(&queue.topic, queue.id)?;
-        let from = self.view.read(|it| it.next_offset(&group, &queue.topic, queue.id));
+        let from = self.view.read(|state| state.next_offset(&group, &queue.topic, queue.id));
         let from = from.max(held.start);
         let ops = Arc::clone(self);
         if from >= held.end {
             return Ok(false);
         }
         let offsets = (from.0..held.end.0).take(BATCH_SIZE).map(QueueOffset);
-        let read = move || offsets.map(|it| ops.destination(&queue, it)).collect::<Result<_, _>>();
+        let read =
+            move || offsets.map(|offset| ops.destination(&queue, offset)).collect::<Result<_, _>>();
         let command = MoveRetries { group, from, retries: run_blocking(read).await? };
         let outcome = self.replica.propose(&Command::MoveRetries(command), deadline).await?;
         Ok(matches!(outcome, Outcome::Redriven { count, .. } if count as usize == BATCH_SIZE))
@@ -89,10 +93,14 @@ impl DeadLetterOps {
             Some(retry) => retry.reconsume_times,
             None => classic.reconsume_times.try_into().unwrap_or(0),
         };
-        let config =
-            self.view.topic(&topic).filter(|it| it.accepts.contains(&MessageType::Priority));
-        let priority = message.system_properties.and_then(|it| u32::try_from(it.priority?).ok());
-        let queue = priority.unwrap_or(0).min(config.map_or(0, |it| it.queues.saturating_sub(1)));
+        let config = self
+            .view
+            .topic(&topic)
+            .filter(|config| config.accepts.contains(&MessageType::Priority));
+        let priority =
+            message.system_properties.and_then(|system| u32::try_from(system.priority?).ok());
+        let queue =
+            priority.unwrap_or(0).min(config.map_or(0, |config| config.queues.saturating_sub(1)));
         Ok(MovedRetry { topic, queue: QueueId(queue), attempts })
     }
 
@@ -106,7 +114,8 @@ impl DeadLetterOps {
         deadline: Instant,
     ) -> Result<(), Error> {
         loop {
-            let batch = self.view.read(|it| it.unordered_deliveries(group, queue, BATCH_SIZE));
+            let batch =
+                self.view.read(|state| state.unordered_deliveries(group, queue, BATCH_SIZE));
             let Some((last, _)) = batch.last() else { return Ok(()) };
             self.clients.await_announcements().await?;
             if !self.may_move_to_retry_topic(group, queue) {

@@ -28,17 +28,21 @@ impl DeadLetterOps {
 
     fn command_for(&self, command: FailureCommand) -> Result<Command, Error> {
         let (topic, queue, offset) = match &command {
-            FailureCommand::DeadLetter(it) => (&it.topic, it.handle.queue, it.handle.offset),
-            FailureCommand::Expired(it) => (&it.topic, it.handles[0].queue, it.handles[0].offset),
-            FailureCommand::SendBack(it) => (&it.topic, it.queue, it.offset),
-            FailureCommand::Resend(it) => (&it.topic, it.queue, it.offset),
+            FailureCommand::DeadLetter(command) => {
+                (&command.topic, command.handle.queue, command.handle.offset)
+            }
+            FailureCommand::Expired(command) => {
+                (&command.topic, command.handles[0].queue, command.handles[0].offset)
+            }
+            FailureCommand::SendBack(command) => (&command.topic, command.queue, command.offset),
+            FailureCommand::Resend(command) => (&command.topic, command.queue, command.offset),
         };
         let Some(entry) = self.view.read(|state| state.offloaded(topic, queue, offset)) else {
             return Ok(match command {
-                FailureCommand::DeadLetter(it) => Command::DeadLetter(it),
-                FailureCommand::Expired(it) => Command::DeadLetterExpired(it),
-                FailureCommand::SendBack(it) => Command::SendBack(it),
-                FailureCommand::Resend(it) => Command::ResendMessage(it),
+                FailureCommand::DeadLetter(command) => Command::DeadLetter(command),
+                FailureCommand::Expired(command) => Command::DeadLetterExpired(command),
+                FailureCommand::SendBack(command) => Command::SendBack(command),
+                FailureCommand::Resend(command) => Command::ResendMessage(command),
             });
         };
         let block = self.view.require_tier()?.cached(entry).ok_or(Error::NotCached(entry))?;

@@ -81,7 +81,8 @@ impl DeadLetterOps {
         if !queue.topic.is_dead_letters() {
             return Ok(None);
         }
-        let status = self.view.read(|it| it.dead_letter_status(&queue.topic, queue.id, offset));
+        let status =
+            self.view.read(|state| state.dead_letter_status(&queue.topic, queue.id, offset));
         Ok(status.map_err(|error| store(&error))?.map(|(attempts, resent)| {
             let mut info = DeadLetterInfo::default();
             info.attempts = attempts;

@@ -54,7 +54,7 @@ impl DeadLetterOps {
             };
         let offsets = [offset].into_iter();
         let attempts =
-            self.view.read(|it| it.attempts_so_far(&group, &queue.topic, queue.id, offsets));
+            self.view.read(|state| state.attempts_so_far(&group, &queue.topic, queue.id, offsets));
         let times = attempts.into_iter().map(signed).fold(times, i32::max);
         let level = match request.delay_level {
             0 => FIRST_LEVEL + i64::from(times),

@@ -73,7 +73,9 @@ impl HandoverOps {
         {
             // A higher version does not do: of two concurrent changes, only one may be confirmed.
             let own = versions.get(topic);
-            if answer.is_none_or(|it| it.placement_version.is_some_and(|it| Some(&it) != own)) {
+            if answer.is_none_or(|answer| {
+                answer.placement_version.is_some_and(|version| Some(&version) != own)
+            }) {
                 versions.remove(topic);
             }
         }

@@ -86,7 +86,8 @@ impl Gate {
         };
         let mut reports = self.evidence.reports.iter();
         self.evidence.version < version
-            || reports.any(|(host, report)| report.backlogs.iter().any(|it| blocks(host, it)))
+            || reports
+                .any(|(host, report)| report.backlogs.iter().any(|backlog| blocks(host, backlog)))
     }
 }
 

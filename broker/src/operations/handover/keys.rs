@@ -251,7 +251,8 @@ pub(crate) async fn expire(ops: Arc<HandoverOps>) {
         ops.view.read(|state| {
             let is_asked = |topic: &Topic| {
                 let history = state.catalog.placement_history(topic);
-                history.is_some_and(|it| it.was_elsewhere(None, window_start(it, now)))
+                history
+                    .is_some_and(|history| history.was_elsewhere(None, window_start(history, now)))
             };
             ops.former_keys().retain(|topic, _| is_asked(topic));
         });

@@ -32,7 +32,8 @@ pub(crate) async fn run(ops: Arc<HandoverOps>) {
         let mut inquiries = ops.due_inquiries();
         ops.gather_reports(&mut inquiries).await;
         let pause = INTERVAL + PAUSE_PER_WATCH.mul_f64(inquiries.len() as f64);
-        join_all(inquiries.into_iter().map(|it| ops.conclude(it)).collect::<Vec<_>>()).await;
+        join_all(inquiries.into_iter().map(|inquiry| ops.conclude(inquiry)).collect::<Vec<_>>())
+            .await;
         tokio::time::sleep(pause).await;
     }
 }
@@ -97,10 +98,12 @@ impl HandoverOps {
         let evidence = Arc::make_mut(&mut watch.evidence);
         evidence.reports.retain(|host, _| hosts.contains(host));
         let versions =
-            hosts.iter().map(|host| evidence.reports.get(host).map_or(0, |it| it.version));
+            hosts.iter().map(|host| evidence.reports.get(host).map_or(0, |report| report.version));
         evidence.version = versions.min().unwrap_or(0);
         let version = finished_version(evidence);
-        if let Some(current) = self.watches().get_mut(&key).filter(|it| it.is_for(watch.mark)) {
+        if let Some(current) =
+            self.watches().get_mut(&key).filter(|current| current.is_for(watch.mark))
+        {
             current.evidence = watch.evidence;
         }
         self.replica.waiting.wake_next(&key);
@@ -123,7 +126,8 @@ impl HandoverOps {
 /// The messages of all placements below this version are finished.
 fn finished_version(evidence: &Evidence) -> u64 {
     let backlogs = evidence.reports.values().flat_map(|report| &report.backlogs);
-    let version = backlogs.map(|it| it.placement_version).fold(evidence.version, u64::min);
+    let version =
+        backlogs.map(|backlog| backlog.placement_version).fold(evidence.version, u64::min);
     // Not even this broker group has the topic any more.
     if version == u64::MAX { 0 } else { version }
 }

@@ -37,8 +37,9 @@ pub(crate) fn shorten(hashes: &mut Vec<u64>) {
 
 /// Whether these messages need `AppendManyKeys`, and fit one.
 pub(crate) fn has_many(messages: &[NewMessage]) -> bool {
-    let most = messages.iter().map(|it| it.key_hashes.len()).max().unwrap_or(0);
-    let bytes = messages.iter().map(|it| it.bytes.len() + size_of_val(&it.key_hashes[..]));
+    let most = messages.iter().map(|message| message.key_hashes.len()).max().unwrap_or(0);
+    let bytes =
+        messages.iter().map(|message| message.bytes.len() + size_of_val(&message.key_hashes[..]));
     (NewMessage::MAX_KEYS + 1..=u16::MAX.into()).contains(&most)
         && bytes.sum::<usize>() < MAX_COMMAND_BYTES
 }

@@ -108,7 +108,8 @@ impl Retry {
         }
         let was_retried = !topic.is_dead_letters() || self.reconsume_times > 1;
         let group = proto::name::owning_group(topic.as_str()).filter(|_| was_retried);
-        let retries = group.and_then(|it| it.parse().ok()).map(|it| remoting::retry_topic(&it));
+        let retries =
+            group.and_then(|group| group.parse().ok()).map(|group| remoting::retry_topic(&group));
         for (name, value) in [
             (properties::WAIT, Some("false")),
             (properties::DELAY, level),

@@ -26,7 +26,9 @@ impl OffsetOps {
         topic: &Topic,
         targets: &[(QueueId, ResetTo)],
     ) -> Result<Option<Vec<QueueReset>>, Error> {
-        let obeys = |it: &Consumer| broadcasts(it) && it.consume_type != "CONSUME_ACTIVELY";
+        let obeys = |consumer: &Consumer| {
+            broadcasts(consumer) && consumer.consume_type != "CONSUME_ACTIVELY"
+        };
         let members = self.clients.classic_consumers(group.as_str()).await?;
         if members.is_empty()
             || !members.iter().all(|client| consumer(client, group.as_str()).is_some_and(obeys))

@@ -114,7 +114,7 @@ mod tests {
         assert!(
             [commit(0, 5), commit(1, 2), commit(0, 9), commit(0, 7)]
                 .into_iter()
-                .all(|it| deferred.add(it))
+                .all(|commit| deferred.add(commit))
         );
         let key = (group(), topic(), QueueId(0));
         let other = (group(), topic(), QueueId(2));

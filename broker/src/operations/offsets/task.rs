@@ -16,7 +16,8 @@ pub(crate) async fn run(ops: Arc<OffsetOps>) {
     loop {
         let batch = stream::iter(ops.deferred_commits.next_batch().await);
         let deadline = Instant::now() + MAX_PROPOSAL_WAIT;
-        let commits = batch.for_each_concurrent(MAX_IN_FLIGHT, |it| commit(&ops, it, deadline));
+        let commits =
+            batch.for_each_concurrent(MAX_IN_FLIGHT, |deferred| commit(&ops, deferred, deadline));
         ops.replica.group.together(commits).await;
     }
 }

@@ -80,7 +80,7 @@ impl PullOps {
             let queue = self.catalog.physical_queue(request.queue.clone()).ok()?;
             // The leader tracks the readers of closed topics, and knows which members broadcast.
             if !is_future_retry && self.is_closed(&queue)?
-                || self.catalog.has_option(&request.group, |it| it.broadcast_disabled)
+                || self.catalog.has_option(&request.group, |options| options.broadcast_disabled)
                 || self.has_conflict(request, source)
                 || self.may_have_skipped(&request.group, &queue, request.offset)
             {
@@ -230,7 +230,7 @@ impl PullOps {
     }
 
     fn note_pull_of_closed_topic(&self, request: &ClassicPull, queue: &Queue) {
-        let closed = self.view.read(|it| Some(it.topic(&queue.topic)?.queue_config().closed));
+        let closed = self.view.read(|state| Some(state.topic(&queue.topic)?.queue_config().closed));
         let client = request.client.as_ref().map(ToString::to_string).unwrap_or_default();
         let reader = (request.group.to_string(), client, queue.clone());
         self.clients.classic_traffic.pulled(reader, closed.unwrap_or_default(), request.offset);
@@ -295,9 +295,9 @@ impl PullOps {
             let queue = Queue { topic: topic.clone(), id: *queue };
             self.offsets.pulled.note(group.clone(), queue, pulled.next.0, committed);
         } else {
-            self.served.note(pull, |it| {
-                it.position = Some((pulled.next.0, committed));
-                it.responses += 1;
+            self.served.note(pull, |report| {
+                report.position = Some((pulled.next.0, committed));
+                report.responses += 1;
             });
         }
         let mut done = without_records(Response {
@@ -333,12 +333,16 @@ impl PullOps {
             let own = self.replica.group.status();
             return (!own.drained).then_some(own.node_id.0);
         };
-        let healthy = replication.members.iter().filter(|it| {
-            let is_recent = it.last_contact.is_some_and(|since| since < FOLLOWER_TIMEOUT);
-            it.member.voter && it.connected && is_recent && !it.drained && it.snapshot.is_none()
+        let healthy = replication.members.iter().filter(|replica| {
+            let is_recent = replica.last_contact.is_some_and(|since| since < FOLLOWER_TIMEOUT);
+            replica.member.voter
+                && replica.connected
+                && is_recent
+                && !replica.drained
+                && replica.snapshot.is_none()
         });
         let mut followers =
-            healthy.map(|it| it.member.node_id).filter(|id| *id != replication.leader);
+            healthy.map(|replica| replica.member.node_id).filter(|id| *id != replication.leader);
         let turn = (queue.0 as usize).checked_rem(followers.clone().count())?;
         followers.nth(turn).map(|id| id.0)
     }

@@ -154,7 +154,7 @@ impl<'a> Writer<'a> {
         if let (Format::Records { store_host }, Some(_)) = (format, direct) {
             transcoder = Some(Transcoder::new(&pull.topic, store_host, cluster));
             buffer.reserve_exact(
-                expected.iter().map(|it| it.len as usize + record::USUAL_OVERHEAD).sum(),
+                expected.iter().map(|entry| entry.len as usize + record::USUAL_OVERHEAD).sum(),
             );
         }
         let output = Output { messages: Vec::with_capacity(expected.len()), ..Output::default() };

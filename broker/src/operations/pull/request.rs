@@ -251,7 +251,7 @@ impl PullOps {
         } else if all.messages > 0 {
             self.replica.metrics.count_delivered(&pull.group, &pull.topic, all, false);
             let count = Count { messages: all.messages, bytes: all.bytes, calls: 1 };
-            self.served.note(pull, |it| it.delivered = it.delivered.plus(count));
+            self.served.note(pull, |report| report.delivered = report.delivered.plus(count));
         }
         self.quotas.charge(quota_targets(&pull.group, pull.client.as_ref()), bodies);
     }

@@ -57,7 +57,7 @@ impl Served {
 
 impl PullOps {
     pub(crate) fn add_served(&self, served: Vec<ServedPulls>) {
-        let calls = served.iter().map(|it| it.responses).sum();
+        let calls = served.iter().map(|pulls| pulls.responses).sum();
         self.replica.metrics.rates().add([Series::Polls], Count { calls, ..Count::default() });
         for ServedPulls {
             group, queue, client_id, next, committed, messages, bytes, calls, ..

@@ -89,7 +89,7 @@ async fn round(ops: &PullOps, leader: &ReadIndexClient, deadline: Instant) -> Ou
         }
         Err(_) => return Outcome::NoLeader,
     };
-    for topic in response.conflicts.iter().flat_map(|it| reads.set_conflicts(it)) {
+    for topic in response.conflicts.iter().flat_map(|conflicts| reads.set_conflicts(conflicts)) {
         ops.replica.readers.wake_topic(&topic);
     }
     let mut roles = ops.replica.role();

@@ -61,12 +61,12 @@ impl Browse {
     fn matches(&self, message: &v2::Message) -> bool {
         let system = message.system_properties.as_ref();
         let has_text = || {
-            let is_gzip = system.is_some_and(|it| it.body_encoding() == Encoding::Gzip);
+            let is_gzip = system.is_some_and(|system| system.body_encoding() == Encoding::Gzip);
             let plain = is_gzip.then(|| gunzip(&message.body)).flatten();
             String::from_utf8_lossy(plain.as_deref().unwrap_or(&message.body)).contains(&self.body)
         };
-        self.tags.matches(system.and_then(|it| it.tag.as_deref()))
-            && self.identifiers.iter().all(|it| it.wants(message))
+        self.tags.matches(system.and_then(|system| system.tag.as_deref()))
+            && self.identifiers.iter().all(|query| query.wants(message))
             && (self.body.is_empty() || has_text())
     }
 }
@@ -204,7 +204,8 @@ impl QueryOps {
     ) -> Result<Option<(v2::Message, Classic)>, Error> {
         let packed = self.messages.stored(topic, queue, entry, filter, Body::Decompressed, size)?;
         let decoded = packed.map(|packed| classic::Message::decode(packed.bytes)).transpose();
-        let decoded = decoded.map_err(|it| Error::unreadable(entry.position, entry.len, &it))?;
+        let decoded =
+            decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))?;
         Ok(decoded.map(split_classic_part))
     }
 

@@ -124,8 +124,8 @@ impl QueryOps {
         enough: usize,
         deadline: Instant,
     ) -> Result<Matches, Error> {
-        let tiered = self.view.read(|it| {
-            it.catalog.topics.id(&query.topic).filter(|id| !it.tier.cold(*id).is_empty())
+        let tiered = self.view.read(|state| {
+            state.catalog.topics.id(&query.topic).filter(|id| !state.tier.cold(*id).is_empty())
         });
         let Some(topic) = tiered else { return Ok(Matches::default()) };
         let likely = likely_time(query).filter(|_| below == u64::MAX);

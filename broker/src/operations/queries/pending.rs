@@ -54,20 +54,24 @@ impl QueryOps {
         .await
     }
 
-    fn pending_message(&self, topic: &Topic, it: Pending) -> Result<Option<v2::Message>, Error> {
-        let Some(place) = self.place_of(topic, it)? else { return Ok(None) };
+    fn pending_message(
+        &self,
+        topic: &Topic,
+        pending: Pending,
+    ) -> Result<Option<v2::Message>, Error> {
+        let Some(place) = self.place_of(topic, pending)? else { return Ok(None) };
         let read = |(position, len)| {
             self.messages.unqueued(topic, position, len).map(|(message, _)| message)
         };
         match read(place) {
             Ok(message) => Ok(Some(message)),
             // It may have been relocated or delivered meanwhile.
-            Err(_) => self.place_of(topic, it)?.map(read).transpose(),
+            Err(_) => self.place_of(topic, pending)?.map(read).transpose(),
         }
     }
 
-    fn place_of(&self, topic: &Topic, it: Pending) -> Result<Option<(LogOffset, u32)>, Error> {
-        let place = match it {
+    fn place_of(&self, topic: &Topic, pending: Pending) -> Result<Option<(LogOffset, u32)>, Error> {
+        let place = match pending {
             Pending::Half(number) => {
                 let half = self.view.transaction(number).filter(|half| half.topic == *topic);
                 half.map(|half| (half.position, half.len))

@@ -179,9 +179,10 @@ impl QueryOps {
                     || self.view.queue_entries(&query.topic, queue, from, most + 1 - found.len());
                 let (held, mut entries) = self.view.fetching(deadline, read).await?;
                 entries.retain(|entry| entry.offset < end);
-                from =
-                    entries.last().map_or(if from < held.start { held.start } else { end }, |it| {
-                        it.offset.next()
+                from = entries
+                    .last()
+                    .map_or(if from < held.start { held.start } else { end }, |entry| {
+                        entry.offset.next()
                     });
                 bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
                 found.extend(entries.into_iter().map(|entry| (queue, entry)));
@@ -279,7 +280,9 @@ impl QueryOps {
         let track = |(group, consumption): (ConsumerGroup, _)| {
             let members = clients.members(&group);
             let classic = self.clients.classic.subscription(group.as_str(), topic.as_str());
-            let classic = classic.and_then(|it| Filter::from_expression(it.filter.as_ref()).ok());
+            let classic = classic.and_then(|subscription| {
+                Filter::from_expression(subscription.filter.as_ref()).ok()
+            });
             let filters: Vec<_> = members
                 .filter_map(|(_, c)| c.topics.get(topic)?.as_ref())
                 .chain(&classic)

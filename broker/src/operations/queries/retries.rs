@@ -75,11 +75,12 @@ impl Search<'_> {
         let letters = dead_letter_topic(group);
         let committed = self.view.committed_offset(group, &retries, QUEUE).unwrap_or_default();
         let due = self.timer(&retries)?;
-        let retry = self.latest_in(&retries, committed)?.map(|it| it.visible);
+        let retry = self.latest_in(&retries, committed)?.map(|entry| entry.visible);
         let mut track = RetryTrack::default();
         track.group = group.to_string();
         if let Some(letter) = self.latest_in(&letters, QueueOffset(0))? {
-            let status = self.view.read(|it| it.dead_letter_status(&letters, QUEUE, letter.offset));
+            let status =
+                self.view.read(|state| state.dead_letter_status(&letters, QUEUE, letter.offset));
             let (attempts, resent) = status.map_err(|error| store(&error))?.unwrap_or_default();
             track.set_state(if resent { State::Resent } else { State::DeadLettered });
             track.time_ms = letter.visible.0;
@@ -103,7 +104,10 @@ impl Search<'_> {
     fn is_same(&mut self, position: LogOffset, len: u32) -> bool {
         position == self.entry.position
             || (self.has_time()
-                && self.view.decode_message(position, len).is_ok_and(|it| id_of(it) == self.id))
+                && self
+                    .view
+                    .decode_message(position, len)
+                    .is_ok_and(|message| id_of(message) == self.id))
     }
 
     /// When the message's pending retry is due.
@@ -112,9 +116,9 @@ impl Search<'_> {
         let mut next = Some(TimerId { due: Timestamp(0), number: 0 });
         while let Some(from) = next.filter(|_| left > 0 && self.has_time()) {
             let (_, page) = self.view.list_timers(retries, from, STEP, STEP)?;
-            for it in &page.timers {
-                if it.sent >= self.entry.visible && self.is_same(it.position, it.len) {
-                    return Ok(Some(it.timer.due));
+            for listed in &page.timers {
+                if listed.sent >= self.entry.visible && self.is_same(listed.position, listed.len) {
+                    return Ok(Some(listed.timer.due));
                 }
             }
             left = left.saturating_sub(page.timers.len() as u64);
@@ -130,10 +134,11 @@ impl Search<'_> {
         let mut latest = None;
         while from < held.end && self.has_time() {
             let (held, entries) = self.view.queue_entries(topic, QUEUE, from, STEP)?;
-            from = entries.last().map_or(held.start.max(from.next()), |it| it.offset.next());
-            for it in entries {
-                if it.tag_hash == self.entry.tag_hash && self.is_same(it.position, it.len) {
-                    latest = Some(it);
+            from = entries.last().map_or(held.start.max(from.next()), |entry| entry.offset.next());
+            for entry in entries {
+                if entry.tag_hash == self.entry.tag_hash && self.is_same(entry.position, entry.len)
+                {
+                    latest = Some(entry);
                 }
             }
         }

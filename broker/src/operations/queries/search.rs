@@ -105,7 +105,7 @@ impl QueryOps {
             let Some(message) = self.view.fetching(deadline, read).await? else {
                 continue;
             };
-            let tag = message.system_properties.as_ref().and_then(|it| it.tag.as_ref());
+            let tag = message.system_properties.as_ref().and_then(|system| system.tag.as_ref());
             let matches = if search.by_tag {
                 tag == Some(&search.text)
             } else {

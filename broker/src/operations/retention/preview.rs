@@ -62,7 +62,10 @@ fn of_topic(
 ) -> Result<(Topic, Cutoffs), Error> {
     let topic: Topic = request.topic.parse()?;
     let rules = Rules { settings: ops.replica.tunables().retention, now: ops.view.now() };
-    let idle_ms = request.lite_expiration_s.filter(|it| *it > 0).map(|it| u64::from(it) * 1000);
+    let idle_ms = request
+        .lite_expiration_s
+        .filter(|seconds| *seconds > 0)
+        .map(|seconds| u64::from(seconds) * 1000);
     let cutoffs = Cutoffs {
         age: request.ms.and_then(|ms| rules.bounds(&topic, ms)),
         idle_before: idle_ms.map(|ms| Timestamp(rules.now.0.saturating_sub(ms))),
@@ -194,7 +197,9 @@ pub(super) fn deleted_below(
     cutoffs: &Cutoffs,
     by_size: &SizeCut,
 ) -> Result<Option<QueueOffset>, store::Error> {
-    let Some(held) = state.topic(topic).and_then(|it| it.offsets(queue)) else { return Ok(None) };
+    let Some(held) = state.topic(topic).and_then(|topic| topic.offsets(queue)) else {
+        return Ok(None);
+    };
     if let Some(before) = cutoffs.idle_before.filter(|_| is_lite(queue))
         && state.older_than(topic, queue, before, u64::MAX)? == Some(held.end)
     {

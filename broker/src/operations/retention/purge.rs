@@ -107,7 +107,7 @@ impl RetentionOps {
         self.view.read(|state| {
             let mut steps = Vec::new();
             for &(queue, end) in ends {
-                let Some(held) = state.topic(topic).and_then(|it| it.offsets(queue)) else {
+                let Some(held) = state.topic(topic).and_then(|topic| topic.offsets(queue)) else {
                     continue;
                 };
                 let count = end.min(held.end).0.saturating_sub(held.start.0).min(step);

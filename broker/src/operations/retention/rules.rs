@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn a_topic_keeps_what_it_says_or_what_the_broker_says() {
         let rules = rules();
-        let since = |name, ms| rules.bounds(&topic(name), ms).map(|it| it.keep_since.0);
+        let since = |name, ms| rules.bounds(&topic(name), ms).map(|bounds| bounds.keep_since.0);
         assert_eq!(since("t", 0), Some((1000 - 72) * HOUR));
         assert_eq!(since("%DLQ%g", 0), Some((1000 - 168) * HOUR));
         assert_eq!(since("t", HOUR), Some(999 * HOUR));
@@ -146,8 +146,11 @@ mod tests {
 
     #[test]
     fn what_is_kept_long_goes_in_steps() {
-        let step =
-            |ms| rules().bounds(&topic("t"), ms).map(|it| it.keep_since.0 - it.first_before.0);
+        let step = |ms| {
+            rules()
+                .bounds(&topic("t"), ms)
+                .map(|bounds| bounds.keep_since.0 - bounds.first_before.0)
+        };
         assert_eq!(step(100), Some(1));
         assert_eq!(step(HOUR), Some(36_000));
         assert_eq!(step(0), Some(300_000));

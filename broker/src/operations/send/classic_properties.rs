@@ -51,7 +51,9 @@ pub(super) fn refuse_unsupported(message: &Message, queue: &Queue) -> Result<(),
 /// As in RocketMQ, a transactional, delayed or ordered message has no priority. Returns whether one
 /// was removed.
 pub(super) fn drop_excluded_priority(message: &mut Message) -> bool {
-    let Some(system) = message.system_properties.as_ref().filter(|it| it.priority.is_some()) else {
+    let Some(system) =
+        message.system_properties.as_ref().filter(|system| system.priority.is_some())
+    else {
         return false;
     };
     let is_excluded = is_half(message)

@@ -31,7 +31,9 @@ struct Imported {
 impl Import {
     /// The position and the id of every message.
     pub(crate) fn ids(self) -> Vec<(u32, String)> {
-        let id = |it: Imported| Some((it.position, it.message.system_properties?.message_id));
+        let id = |imported: Imported| {
+            Some((imported.position, imported.message.system_properties?.message_id))
+        };
         self.0.into_iter().filter_map(id).collect()
     }
 }

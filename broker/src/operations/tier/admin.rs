@@ -52,7 +52,7 @@ impl TierOps {
                 checks.push_back(self.damage_of(object, request.quick));
             }
             let Some(damage) = checks.next().await.transpose()? else { break };
-            ranges += damage.as_ref().map_or(0, |it| it.ranges.len() + 1);
+            ranges += damage.as_ref().map_or(0, |damage| damage.ranges.len() + 1);
             response.damaged.extend(damage);
         }
         if self.first_object(from, only.as_ref())?.is_some() {
@@ -98,9 +98,11 @@ impl TierOps {
         let refuse = |why| Error::BadSetting { field: "object", why };
         let name = ObjectName::parse(name.trim())
             .ok_or(refuse("expected a name that mqadmin verifyTier prints"))?;
-        let object =
-            self.view.read(|it| it.tier.live_object(name.id)).map_err(|error| store(&error))?;
-        let object = object.filter(|it| ObjectName::of(it) == name);
+        let object = self
+            .view
+            .read(|state| state.tier.live_object(name.id))
+            .map_err(|error| store(&error))?;
+        let object = object.filter(|object| ObjectName::of(object) == name);
         let object = object
             .ok_or(refuse("this broker group retains no message in an object of that name"))?;
         let mut damage =
@@ -115,8 +117,10 @@ impl TierOps {
             ));
         }
         let blocks = SkippedBlocks { ranges: damage.ranges.clone() };
-        let is_whole =
-            object.record.ranges().all(|(queue, it)| blocks.cover(queue.0, it.start.0..it.end.0));
+        let is_whole = object
+            .record
+            .ranges()
+            .all(|(queue, range)| blocks.cover(queue.0, range.start.0..range.end.0));
         // Replicas of earlier releases know only the first.
         let skip = match is_whole || self.view.level() < level::TIER_RECOVERY {
             true => Command::SkipObject(name.id),
@@ -130,9 +134,13 @@ impl TierOps {
 
     /// Returns the URLs of the inherited directories.
     pub(crate) async fn adopt(&self) -> Result<Vec<String>, Error> {
-        let header = TierHeader { adopted: None, ..self.view.read(|it| it.tier.header.clone()) };
-        let urls: Vec<_> =
-            header.inherited.iter().map(|it| self.tier.store.url(&directory_name(*it))).collect();
+        let header =
+            TierHeader { adopted: None, ..self.view.read(|state| state.tier.header.clone()) };
+        let urls: Vec<_> = header
+            .inherited
+            .iter()
+            .map(|directory| self.tier.store.url(&directory_name(*directory)))
+            .collect();
         if !urls.is_empty() {
             let tier = Arc::clone(&self.tier);
             let now = self.view.now();

@@ -39,7 +39,7 @@ pub(super) fn build(
     Object { id, record }: &mut Object,
 ) -> Result<Option<Bytes>, Error> {
     let overhead: usize =
-        record.counts.iter().map(|it| *it as usize * ObjectWriter::MESSAGE_OVERHEAD).sum();
+        record.counts.iter().map(|count| *count as usize * ObjectWriter::MESSAGE_OVERHEAD).sum();
     let mut writer =
         ObjectWriter::new(topic, record.message_bytes as usize + overhead + INDEX_BYTES);
     let mut bytes = 0;
@@ -53,7 +53,7 @@ pub(super) fn build(
             let mut reader = MessageReader::new(
                 view,
                 topic,
-                entries.iter().map(|it| MessageRef::new(queue, it)),
+                entries.iter().map(|entry| MessageRef::new(queue, entry)),
             )?;
             for entry in &entries {
                 let message = match reader.read_next(&mut ResponseSize::unlimited())? {

@@ -108,7 +108,7 @@ impl TierOps {
 
     fn report_readers(&self, readers: Vec<String>) {
         let known = &mut self.tier.metrics.status().readers;
-        for reader in readers.iter().filter(|it| !known.contains(it)) {
+        for reader in readers.iter().filter(|reader| !known.contains(reader)) {
             tracing::info!(
                 reader,
                 "dropped objects are kept, because a restored broker group reads them"

@@ -39,7 +39,7 @@ impl Policy {
             (limit.unwrap_or(u64::MAX) / RETENTION_SHARE).clamp(*range.start(), *range.end())
         };
         let span_ms = share(retention_ms, SPAN_MS);
-        let max_bytes = share(Some(retention_bytes).filter(|it| *it > 0), MESSAGE_BYTES);
+        let max_bytes = share(Some(retention_bytes).filter(|bytes| *bytes > 0), MESSAGE_BYTES);
         Self { span_ms, max_bytes, wait_ms: span_ms.min(local_time_ms) }
     }
 
@@ -70,7 +70,7 @@ impl Pending {
         policy: Policy,
     ) -> Result<Option<Self>, store::Error> {
         let Some((id, known)) = state.catalog.topics.find(topic) else { return Ok(None) };
-        let uploaded = state.tiered_topic(topic).map_or(&[][..], |it| &it.uploaded_to);
+        let uploaded = state.tiered_topic(topic).map_or(&[][..], |tiered| &tiered.uploaded_to);
         let uploaded = uploaded.iter().copied().chain(std::iter::repeat(0)).map(QueueOffset);
         let ranges: Vec<_> = known
             .heads()
@@ -88,7 +88,7 @@ impl Pending {
     }
 
     pub(super) fn messages(&self) -> u64 {
-        self.ranges.iter().map(|it| it.end.0 - it.start.0).sum()
+        self.ranges.iter().map(|range| range.end.0 - range.start.0).sum()
     }
 
     /// When the next object is uploaded at the latest.
@@ -107,7 +107,7 @@ impl Pending {
     pub(super) fn take_object(&mut self, view: &View) -> Result<Option<Object>, Error> {
         let page = (BUFFERED_ENTRIES / self.ranges.len()).clamp(*PAGE.start(), *PAGE.end());
         let mut record = ObjectRecord {
-            starts: self.ranges.iter().map(|it| it.start.0).collect(),
+            starts: self.ranges.iter().map(|range| range.start.0).collect(),
             counts: vec![0; self.ranges.len()],
             first_time: self.oldest.0,
             ..ObjectRecord::default()

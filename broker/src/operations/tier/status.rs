@@ -78,7 +78,7 @@ pub(crate) fn of_group(
         status.problem = tier.metrics.problem();
         status.readers.clone_from(&tier.metrics.status().readers);
         status.damaged.extend(tier.damaged().into_iter().map(|(_, damage)| damage));
-        status.damaged.retain(|it| only.is_none_or(|only| only.as_str() == it.topic));
+        status.damaged.retain(|damage| only.is_none_or(|only| only.as_str() == damage.topic));
     } else if view.lacks_objects() {
         status.problem = TierError::not_configured().to_string();
     }

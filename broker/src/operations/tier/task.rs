@@ -99,7 +99,8 @@ async fn open(ops: &TierOps) -> Result<Duration, Error> {
     ops.tier.write_owner(directory, ops.view.now()).await?;
     if ops.directory().is_none() {
         ops.commit(Command::OpenTier(OpenTier { directory, url: ops.tier.url.clone() })).await?;
-        let directory = ops.directory().map(|it| ops.tier.store.url(&directory_name(it)));
+        let directory =
+            ops.directory().map(|directory| ops.tier.store.url(&directory_name(directory)));
         tracing::info!(directory, "tiered storage opened");
     }
     Ok(owner::INTERVAL)
@@ -115,7 +116,9 @@ async fn upload(ops: &Arc<TierOps>) -> Result<Duration, Error> {
     let find = move || {
         let mut due = Vec::new();
         for topic in replica.view.topic_names() {
-            due.extend(status::pending(&replica, &topic)?.filter(|it| it.is_due(now, pressure)));
+            due.extend(
+                status::pending(&replica, &topic)?.filter(|pending| pending.is_due(now, pressure)),
+            );
         }
         Ok::<_, Error>(due)
     };
@@ -123,7 +126,8 @@ async fn upload(ops: &Arc<TierOps>) -> Result<Duration, Error> {
     if !due.is_empty() {
         ops.tier.check_as_leader().await?;
     }
-    let mut jobs: Vec<_> = due.into_iter().map(|it| ops.upload_topic(it).boxed()).collect();
+    let mut jobs: Vec<_> =
+        due.into_iter().map(|pending| ops.upload_topic(pending).boxed()).collect();
     for (object, _) in ops.tier.damaged() {
         if ops.view.read(|state| state.tier.cold(object.id.topic).end <= object.id.number) {
             jobs.push(ops.upload_again(object).map(|done| done.map(|()| false)).boxed());
@@ -140,7 +144,9 @@ async fn offload(ops: &TierOps) -> Result<Duration, Error> {
         tokio::task::consume_budget().await;
         let due = ops.due_offloads(topic)?.into_iter();
         let due: Vec<_> = due
-            .take_while(|it| is_usable && !ops.tier.is_damaged(it) || ops.cannot_wait(it))
+            .take_while(|object| {
+                is_usable && !ops.tier.is_damaged(object) || ops.cannot_wait(object)
+            })
             .collect();
         if !due.is_empty() {
             jobs.push(ops.offload(due).boxed());
@@ -233,7 +239,7 @@ async fn measure(ops: Arc<TierOps>) {
 fn update_gauges(ops: &TierOps) {
     let group =
         ops.replica.is_leader().then(|| status::of_group(&ops.replica, None).ok()).flatten();
-    let damaged = ops.tier.damaged().iter().filter(|(_, it)| !it.skipped).count() as u64;
+    let damaged = ops.tier.damaged().iter().filter(|(_, damage)| !damage.skipped).count() as u64;
     let cache_bytes = ops.tier.cache_bytes();
     let mut gauges = ops.tier.metrics.status();
     gauges.damaged_objects = damaged;
@@ -243,9 +249,9 @@ fn update_gauges(ops: &TierOps) {
         None => activity.is_of_followers(),
     });
     gauges.totals = group.map(|group| TierTotals {
-        lag_seconds: group.topics.iter().map(|it| it.upload_lag_ms).max().unwrap_or(0) / 1000,
-        objects: group.topics.iter().map(|it| it.objects).sum(),
-        bytes: group.topics.iter().map(|it| it.tiered_bytes).sum(),
+        lag_seconds: group.topics.iter().map(|topic| topic.upload_lag_ms).max().unwrap_or(0) / 1000,
+        objects: group.topics.iter().map(|topic| topic.objects).sum(),
+        bytes: group.topics.iter().map(|topic| topic.tiered_bytes).sum(),
         dropped_objects: group.dropped_objects,
     });
 }

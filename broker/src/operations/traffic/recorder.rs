@@ -49,7 +49,9 @@ impl Traffic {
     pub(crate) fn window(&self, span: Span, series: &Series) -> (Count, Duration) {
         let mut sum = Count::default();
         let mut start = self.now;
-        for (begin, counts) in self.histories.iter().flat_map(|it| it.kept(span, self.now)) {
+        for (begin, counts) in
+            self.histories.iter().flat_map(|history| history.kept(span, self.now))
+        {
             sum = sum.plus(counts.get(series).copied().unwrap_or_default());
             start = start.min(begin);
         }
@@ -62,7 +64,8 @@ impl Traffic {
             let mut sums = HashMap::<Series, u64>::new();
             // The same slots of both, and none that expires before long.
             let horizon = earlier.now.plus(Duration::from_mins(40));
-            let slots = of.histories.iter().flat_map(|it| it.kept(Span::TenMinutes, horizon));
+            let slots =
+                of.histories.iter().flat_map(|history| history.kept(Span::TenMinutes, horizon));
             for (series, count) in slots.flat_map(|(_, counts)| counts) {
                 *sums.entry(series.clone()).or_default() += count.messages;
             }
@@ -78,7 +81,7 @@ impl Traffic {
     /// The messages of each series in the last 24 hours.
     pub(crate) fn last_day(&self) -> BTreeMap<&Series, u64> {
         let mut sums = BTreeMap::new();
-        let slots = self.histories.iter().flat_map(|it| it.kept(Span::Hour, self.now));
+        let slots = self.histories.iter().flat_map(|history| history.kept(Span::Hour, self.now));
         for (series, count) in slots.flat_map(|(_, counts)| counts) {
             *sums.entry(series).or_default() += count.messages;
         }
@@ -88,7 +91,7 @@ impl Traffic {
     /// The messages of a total up to yesterday's midnight (UTC), today's, and now.
     pub(crate) fn days(&self, series: &Series) -> [u64; 3] {
         let at = |span, time| -> u64 {
-            self.histories.iter().map(|it| it.at(span, time, series).messages).sum()
+            self.histories.iter().map(|history| history.at(span, time, series).messages).sum()
         };
         let now = at(Span::Forever, self.now);
         let morning = now.saturating_sub(at(Span::Day, self.now));
@@ -138,7 +141,8 @@ impl TrafficOps {
                 counts.sort_unstable_by(|a, b| a.0.cmp(&b.0));
                 let last_id = self.view.read(|state| state.traffic.last_id);
                 let chunks = counts.chunks(RecordTraffic::MAX_COUNTS).zip(last_id + 1..);
-                commands.extend(chunks.map(|(it, id)| RecordTraffic { id, counts: it.to_vec() }));
+                commands
+                    .extend(chunks.map(|(chunk, id)| RecordTraffic { id, counts: chunk.to_vec() }));
             }
         }
         let deadline = Instant::now() + RECORD_TIMEOUT;

@@ -59,7 +59,7 @@ impl Samples {
         let oldest = sample.ticks.end().saturating_sub(WINDOW_MS / INTERVAL_MS);
         let mut all = self.lock();
         // The clock may have been set back.
-        all.retain(|it| (oldest..*sample.ticks.start()).contains(it.ticks.end()));
+        all.retain(|kept| (oldest..*sample.ticks.start()).contains(kept.ticks.end()));
         if !sample.ticks.is_empty() && *sample.ticks.start() >= oldest {
             all.push_back(sample);
         }
@@ -69,18 +69,18 @@ impl Samples {
     pub(crate) fn of(&self, subject: &Subject) -> Vec<TrafficSample> {
         let mut history = Vec::new();
         for Sample { ticks, seconds, points } in &*self.lock() {
-            let point = match points.binary_search_by(|(it, _)| it.cmp(subject)) {
+            let point = match points.binary_search_by(|(known, _)| known.cmp(subject)) {
                 Ok(at) => points[at].1,
                 Err(_) if points.len() < MAX_SUBJECTS => Point::default(),
                 Err(_) => continue,
             };
             history.extend(ticks.clone().map(|tick| {
-                let mut it = TrafficSample::default();
-                it.time_ms = tick * INTERVAL_MS;
-                it.lag = point.lag;
-                it.produced_per_second = point.produced as f64 / seconds;
-                it.delivered_per_second = point.delivered as f64 / seconds;
-                it
+                let mut sample = TrafficSample::default();
+                sample.time_ms = tick * INTERVAL_MS;
+                sample.lag = point.lag;
+                sample.produced_per_second = point.produced as f64 / seconds;
+                sample.delivered_per_second = point.delivered as f64 / seconds;
+                sample
             }));
         }
         history
@@ -94,7 +94,8 @@ pub(crate) async fn run(ops: Arc<TrafficOps>) {
         let now = wall_now().0;
         tokio::time::sleep(Duration::from_millis(INTERVAL_MS - now % INTERVAL_MS)).await;
         let status = ops.replica.group.status();
-        let [last, applied] = [status.last, status.applied].map(|it| it.map_or(0, |it| it.0));
+        let [last, applied] =
+            [status.last, status.applied].map(|index| index.map_or(0, |index| index.0));
         if status.leader.is_none() || last.saturating_sub(applied) > MAX_UNAPPLIED {
             previous = None;
             continue;
@@ -145,7 +146,8 @@ fn points(
         points.push((Subject::Group(group), Point { produced, delivered, lag }));
     }
     points.retain(|(_, point)| *point != Point::default());
-    points.sort_by_key(|(_, it)| std::cmp::Reverse((it.produced + it.delivered, it.lag)));
+    points
+        .sort_by_key(|(_, point)| std::cmp::Reverse((point.produced + point.delivered, point.lag)));
     points.truncate(MAX_SUBJECTS);
     points.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(points.into())
@@ -161,7 +163,11 @@ mod tests {
         let push = |first, last| {
             let points = [(Subject::All, Point { produced: 20, delivered: 0, lag: 0 })].into();
             samples.push(Sample { ticks: first..=last, seconds: 10.0, points });
-            samples.of(&Subject::All).iter().map(|it| it.time_ms / INTERVAL_MS).collect::<Vec<_>>()
+            samples
+                .of(&Subject::All)
+                .iter()
+                .map(|sample| sample.time_ms / INTERVAL_MS)
+                .collect::<Vec<_>>()
         };
         assert_eq!(push(1, 2), [1, 2]);
         assert_eq!(samples.of(&Subject::All)[0].produced_per_second.to_string(), "2");

@@ -50,7 +50,7 @@ impl Receipts {
 
     /// Forgets all other responses.
     pub(crate) fn retain(&mut self, responses: &[UnrenewedResponse]) {
-        let ids: HashSet<u64> = responses.iter().map(|it| it.id).collect();
+        let ids: HashSet<u64> = responses.iter().map(|response| response.id).collect();
         self.reported.retain(|id| ids.contains(id));
         self.uncertain.retain(|id, _| ids.contains(id));
     }

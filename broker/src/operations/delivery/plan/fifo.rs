@@ -138,7 +138,7 @@ pub(crate) fn plan_in_order(
     // A retry keeps its priority, so it waits for the new messages of higher queues.
     let mut take_due = |plan: &mut OrderedPlan, lowest: QueueId| {
         while let Some(head) =
-            due.next_if(|it| !plan.plan.full && (!plan.plan.by_priority || it.queue >= lowest))
+            due.next_if(|head| !plan.plan.full && (!plan.plan.by_priority || head.queue >= lowest))
         {
             if !reserved.is_pending(head.queue) {
                 let ready = queues.messages(&head, pick_request.messages - plan.plan.messages)?;

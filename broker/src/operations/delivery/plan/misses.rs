@@ -45,7 +45,7 @@ impl Misses {
         let mut missed = self.lock();
         missed.is_partial = true;
         let keys = if is_failing { &mut missed.failing } else { &mut missed.keys };
-        if keys.len() < MAX_MISSES && keys.iter().all(|it| it.1 != key.1) {
+        if keys.len() < MAX_MISSES && keys.iter().all(|(_, queue, _)| *queue != key.1) {
             keys.push(key);
         }
     }

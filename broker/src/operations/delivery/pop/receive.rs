@@ -496,7 +496,7 @@ impl DeliveryOps {
     ) -> Result<Delivery, Error> {
         let outgoing: Vec<Outgoing> = granted.iter().map(outgoing_of).collect();
         let mut _blocks = Vec::new();
-        if granted.iter().any(|it| it.position == QueueEntry::OFFLOADED) {
+        if granted.iter().any(|granted| granted.position == QueueEntry::OFFLOADED) {
             match Box::pin(self.locate_offloaded(poll, &mut granted)).await {
                 Ok(blocks) => _blocks = blocks,
                 Err(error) => {

@@ -35,7 +35,7 @@ pub(crate) async fn run(ops: Arc<DeliveryOps>) {
         ops.last_attempts().expire(Instant::now());
         if ops.view.level() >= level::CONFIRMED_DELIVERIES {
             let commands = stream::iter(plan(&ops, responses, applied));
-            commands.for_each_concurrent(MAX_CONCURRENT, |it| propose(&ops, it)).await;
+            commands.for_each_concurrent(MAX_CONCURRENT, |command| propose(&ops, command)).await;
         }
     }
 }
@@ -47,7 +47,7 @@ fn plan(
     until: Timestamp,
 ) -> Vec<ConfirmDeliveries> {
     let in_transit = ops.deliveries_in_transit();
-    responses.retain(|it| it.since <= until && !in_transit.contains(&it.id));
+    responses.retain(|response| response.since <= until && !in_transit.contains(&response.id));
     let by_client = responses
         .chunk_by(|a, b| (&a.client, &a.group, &a.topic) == (&b.client, &b.group, &b.topic));
     let chunks = by_client.flat_map(|all| all.chunks(ConfirmDeliveries::MAX_IDS));
