@@ -28,11 +28,10 @@ impl Broker {
             return Err(Error::NotDrained(pending));
         }
         // Both commands check again, since a send or a new consumer group may come first.
-        let command = match self.view.level() >= queues::LEVEL || queues::is_internal(&topic) {
-            true => {
-                Command::RemoveDrainedTopic(RemoveDrainedTopic { topic: topic.clone() }).encode()
-            }
-            false => Command::RetireTopic(RetireTopic { topic: topic.clone() }).encode(),
+        let command = if self.view.level() >= queues::LEVEL || queues::is_internal(&topic) {
+            Command::RemoveDrainedTopic(RemoveDrainedTopic { topic: topic.clone() }).encode()
+        } else {
+            Command::RetireTopic(RetireTopic { topic: topic.clone() }).encode()
         };
         self.replica.submit(command, deadline).await?;
         tracing::info!(%topic, "topic retired from this broker group");

@@ -197,9 +197,10 @@ impl<'a> Writer<'a> {
             self.buffer.reserve_exact(BATCH_CAPACITY - start);
             batch::append(&mut self.buffer, entry.offset, entry.visible, stored);
         }
-        match size.add_message(entry.len) {
-            true => self.buffered(entry.offset, message.body().len()),
-            false => self.buffer.truncate(start),
+        if size.add_message(entry.len) {
+            self.buffered(entry.offset, message.body().len());
+        } else {
+            self.buffer.truncate(start);
         }
         true
     }

@@ -37,10 +37,12 @@ impl From<ReadConsistency> for Source {
 
 impl PullOps {
     pub(super) fn classic_source(&self) -> Source {
-        match self.replica.is_leader() {
-            true => Source::Leader,
-            false if self.replica.tunables().follower_reads => Source::Unconfirmed,
-            false => Source::Follower,
+        if self.replica.is_leader() {
+            Source::Leader
+        } else if self.replica.tunables().follower_reads {
+            Source::Unconfirmed
+        } else {
+            Source::Follower
         }
     }
 
@@ -81,10 +83,8 @@ impl PullOps {
             Some(Ticket::Leader(_)) if Bug::B05.is_injected() => Ok(()),
             Some(Ticket::Leader(ticket)) => self.replica.confirm_read(ticket, deadline).await,
             Some(Ticket::Follower(round)) => {
-                match self.replica.replica_reads.confirm(round, deadline).await {
-                    true => Ok(()),
-                    false => Err(self.replica.not_leader()),
-                }
+                let is_confirmed = self.replica.replica_reads.confirm(round, deadline).await;
+                if is_confirmed { Ok(()) } else { Err(self.replica.not_leader()) }
             }
         }
     }

@@ -81,10 +81,12 @@ struct Reader {
 
 impl Reader {
     fn next(&mut self, view: &View, request: &Browse) -> Result<Option<QueueEntry>, Error> {
-        match self.buffer.is_empty() {
-            true if request.oldest_first => self.read_first(view, &request.topic)?,
-            true => self.read_last(view, &request.topic)?,
-            false => {}
+        if self.buffer.is_empty() {
+            if request.oldest_first {
+                self.read_first(view, &request.topic)?;
+            } else {
+                self.read_last(view, &request.topic)?;
+            }
         }
         Ok(self.buffer.pop())
     }

@@ -47,9 +47,8 @@ impl QueryOps {
             let view = self.view.clone();
             let query = query.clone();
             let scan = move || {
-                let matches = |entry: &QueueEntry| match by_tag {
-                    true => entry.tag_hash == hash,
-                    false => may_match(&view, &query, entry),
+                let matches = |entry: &QueueEntry| {
+                    if by_tag { entry.tag_hash == hash } else { may_match(&view, &query, entry) }
                 };
                 // The previous page is among them.
                 scan(&view, &query, 2 * most, |entry| is_left(entry) && matches(entry))

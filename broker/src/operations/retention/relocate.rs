@@ -182,9 +182,10 @@ impl RelocationBatch {
         let bytes = self.bytes;
         let messages = self.messages.into_iter().map(|((from, len), all)| {
             let references = all.into_iter().map(|lying| lying.reference).collect();
-            let bytes = match ops.view.is_lost(from) {
-                true => vec![0; len as usize].into(),
-                false => ops.view.read_bytes(from, len)?,
+            let bytes = if ops.view.is_lost(from) {
+                vec![0; len as usize].into()
+            } else {
+                ops.view.read_bytes(from, len)?
             };
             Ok(RelocatedMessage { from, references, bytes })
         });

@@ -47,10 +47,8 @@ impl Rules {
 
 /// A topic's retention time in ms; `None` is unlimited.
 pub(crate) fn retention_time(settings: &RetentionSettings, topic: &Topic, ms: u64) -> Option<u64> {
-    let default = match is_dead_letter_topic(topic) {
-        true => settings.dead_letter_time,
-        false => settings.time,
-    };
+    let default =
+        if is_dead_letter_topic(topic) { settings.dead_letter_time } else { settings.time };
     match ms {
         0 => default.map(millis),
         Retention::FOREVER => None,

@@ -121,10 +121,11 @@ impl TierOps {
             .record
             .ranges()
             .all(|(queue, range)| blocks.cover(queue.0, range.start.0..range.end.0));
-        // Replicas of earlier releases know only the first.
-        let skip = match is_whole || self.view.level() < level::TIER_RECOVERY {
-            true => Command::SkipObject(name.id),
-            false => Command::SkipBlocks(SkipBlocks { id: name.id, blocks }),
+        // Replicas of earlier releases know only `SkipObject`.
+        let skip = if is_whole || self.view.level() < level::TIER_RECOVERY {
+            Command::SkipObject(name.id)
+        } else {
+            Command::SkipBlocks(SkipBlocks { id: name.id, blocks })
         };
         self.commit(skip).await?;
         tracing::warn!(object = %TierError::damaged(&damage), "an operator has given up the unreadable messages of an object");

@@ -34,9 +34,10 @@ impl TimerOps {
 
     /// The text of a handle for a client. Classic clients parse it, so it has their form.
     pub(crate) fn recall_text(&self, handle: &RecallHandle) -> String {
-        match self.view.level() >= level::COMMON_RECALL_HANDLES {
-            true => recall::encode(handle),
-            false => handle.to_string(),
+        if self.view.level() >= level::COMMON_RECALL_HANDLES {
+            recall::encode(handle)
+        } else {
+            handle.to_string()
         }
     }
 

@@ -210,9 +210,10 @@ impl Plan {
         queues: &impl Queues,
         pick_request: &PickRequest<'_>,
     ) -> Result<(), Error> {
-        let most = match pick_request.filter_state.takes_all() {
-            true => pick_request.messages - self.messages,
-            false => MAX_ENTRIES_SCANNED,
+        let most = if pick_request.filter_state.takes_all() {
+            pick_request.messages - self.messages
+        } else {
+            MAX_ENTRIES_SCANNED
         };
         let mut to = queues.skipped_to(queue, from);
         let mut fresh = Vec::new();

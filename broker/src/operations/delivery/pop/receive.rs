@@ -271,10 +271,10 @@ impl DeliveryOps {
                 return Err(Error::NotReadable(poll.topic.clone()));
             }
         }
-        match self.view.is_enabled(&poll.group) {
-            true => Ok(()),
-            false => Err(Error::Rejected(Rejection::GroupDisabled)),
+        if !self.view.is_enabled(&poll.group) {
+            return Err(Error::Rejected(Rejection::GroupDisabled));
         }
+        Ok(())
     }
 
     /// Proposes the delivery of available messages; `None` if there are none.

@@ -56,9 +56,12 @@ async fn renew_all(
     lives: impl Fn(&ClientId) -> bool,
 ) {
     let waiting = ops.clients_unconfirmed_for(SLOW_RESPONSE);
-    let trusted_since = |client: &ClientId| match only_confirmed || waiting.contains(client) {
-        true => Timestamp(u64::MAX),
-        false => ops.trusted_since(client),
+    let trusted_since = |client: &ClientId| {
+        if only_confirmed || waiting.contains(client) {
+            Timestamp(u64::MAX)
+        } else {
+            ops.trusted_since(client)
+        }
     };
     // The in-flight limits bound them. A limit here would be taken up by clients that are gone.
     let held = ops.view.renewal_candidates(until, usize::MAX, trusted_since);
