@@ -58,9 +58,10 @@ impl CatalogOps {
         keys: &TopicKeys,
     ) -> Result<RouteKeys, Error> {
         let placement = keys.placement.as_ref();
-        if !placement.is_some_and(|placement| {
+        let fits = placement.is_some_and(|placement| {
             placement.is_valid() && placement.queues == writable_hosts(config)
-        }) {
+        });
+        if !fits {
             return Err(Error::BadSetting { field: "keys", why: "must fit the writable queues" });
         }
 

@@ -73,9 +73,10 @@ impl HandoverOps {
         {
             // A higher version does not do: of two concurrent changes, only one may be confirmed.
             let own = versions.get(topic);
-            if answer.is_none_or(|answer| {
+            let is_unconfirmed = answer.is_none_or(|answer| {
                 answer.placement_version.is_some_and(|version| Some(&version) != own)
-            }) {
+            });
+            if is_unconfirmed {
                 versions.remove(topic);
             }
         }
