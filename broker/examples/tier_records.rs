@@ -86,7 +86,8 @@ impl Setup<'_> {
             sleep(SETTLE).await;
             let status =
                 std::fs::read_to_string(format!("/proc/{}/status", broker.0.id())).unwrap();
-            let kib = status.split_whitespace().skip_while(|it| *it != "VmRSS:").nth(1).unwrap();
+            let kib =
+                status.split_whitespace().skip_while(|word| *word != "VmRSS:").nth(1).unwrap();
             samples[1].push(kib.parse::<f64>().unwrap() / 1024.0);
         }
         samples.map(|mut all| *all.select_nth_unstable_by(RUNS / 2, f64::total_cmp).1)
@@ -166,6 +167,7 @@ fn write_records(state: &Path, count: u64) {
     kv.write(&batch).unwrap();
     kv.flush(Durable::Now).unwrap();
     drop(kv);
-    let files = std::fs::read_dir(state).unwrap().map(|it| it.unwrap().metadata().unwrap().len());
+    let files =
+        std::fs::read_dir(state).unwrap().map(|entry| entry.unwrap().metadata().unwrap().len());
     println!("state on disk: {} MiB", files.sum::<u64>() >> 20);
 }

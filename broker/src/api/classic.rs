@@ -93,7 +93,7 @@ impl BrokerAdapter {
                 .map(|status| Response { status: Some(status), ..Response::default() }),
         };
         if let Some(rpc) = rpc {
-            let status = response.as_ref().ok().and_then(|it| it.status.as_ref());
+            let status = response.as_ref().ok().and_then(|response| response.status.as_ref());
             let code = status.map_or(0, |status| status.code);
             self.broker.replica.metrics.call_completed(REMOTING, rpc, code, start.elapsed());
         }
@@ -125,21 +125,21 @@ async fn run(
         Operation::Pop(pop) => {
             response.messages = broker.delivery.classic_pop(pop, deadline).await?;
         }
-        Operation::Ack(it) => {
-            let group = it.group.parse()?;
-            let topic = it.topic.parse()?;
+        Operation::Ack(ack) => {
+            let group = ack.group.parse()?;
+            let topic = ack.topic.parse()?;
             let results =
-                broker.delivery.ack(group, topic, &[&it.receipt_handle], deadline).await?;
+                broker.delivery.ack(group, topic, &[&ack.receipt_handle], deadline).await?;
             results.into_iter().collect::<Result<(), _>>()?;
         }
         Operation::ChangeInvisible(change) => {
-            let it = change.delivery.unwrap_or_default();
+            let delivery = change.delivery.unwrap_or_default();
             let invisible = Duration::from_millis(change.invisible_ms);
-            let group = it.group.parse()?;
-            let topic = it.topic.parse()?;
+            let group = delivery.group.parse()?;
+            let topic = delivery.topic.parse()?;
             broker
                 .delivery
-                .change_invisible(group, topic, &it.receipt_handle, invisible, deadline)
+                .change_invisible(group, topic, &delivery.receipt_handle, invisible, deadline)
                 .await?;
         }
         Operation::QueryOffset(query) => {
@@ -222,8 +222,9 @@ async fn run(
         Operation::Lock(request) => {
             let held = broker.clients.lock_queues(locks(broker, &request)?, deadline).await?;
             let held = BTreeSet::from_iter(held);
-            let is_held =
-                |it: &classic::Queue| physical(Some(it)).is_ok_and(|it| held.contains(&it));
+            let is_held = |queue: &classic::Queue| {
+                physical(Some(queue)).is_ok_and(|physical_queue| held.contains(&physical_queue))
+            };
             response.queues = request.queues.into_iter().filter(is_held).collect();
         }
         Operation::Unlock(request) => {
@@ -248,7 +249,8 @@ async fn run(
         }
         Operation::Producers(group) => {
             let found = broker.clients.classic.producers(&group);
-            response.clients = found.into_iter().map(|(_, it)| Arc::unwrap_or_clone(it)).collect();
+            response.clients =
+                found.into_iter().map(|(_, client)| Arc::unwrap_or_clone(client)).collect();
         }
         Operation::Relay(relay) => response.frame = broker.clients.relay(relay, deadline).await?,
         Operation::Relayed(relayed) => broker.clients.classic.relayed(relayed),

@@ -99,7 +99,8 @@ pub(super) async fn store_round(
             taken.extend(same_queue.iter().map(|_| None));
             continue;
         };
-        let mut sends = Vec::with_capacity(same_queue.iter().map(|it| it.sends.len()).sum());
+        let mut sends =
+            Vec::with_capacity(same_queue.iter().map(|request| request.sends.len()).sum());
         for batch in same_queue {
             taken.push((!batch.sends.is_empty()).then_some((ids, batch.sends.len())));
             let client = batch.client_id.parse::<ClientId>().ok();
@@ -118,7 +119,7 @@ pub(super) async fn store_round(
     for batch in taken {
         let finished =
             batch.map(|(ids, sends)| result_in_round(outcomes.by_ref().take(sends).collect(), ids));
-        if finished.as_ref().is_some_and(|it| !it.sends.is_empty()) {
+        if finished.as_ref().is_some_and(|response| !response.sends.is_empty()) {
             broker.replica.metrics.call_completed(REMOTING, Rpc::Send, ok, took);
         }
         result.batches.push(finished.unwrap_or_default());

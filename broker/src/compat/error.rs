@@ -97,8 +97,8 @@ impl From<Rejection> for Error {
 
 fn not_drained(pending: &[Pending]) -> Rejection {
     let most = |kinds: &[Kind]| {
-        let of_kind = pending.iter().filter(|it| kinds.contains(&it.kind()));
-        of_kind.map(|it| it.count).max().unwrap_or(0)
+        let of_kind = pending.iter().filter(|pending| kinds.contains(&pending.kind()));
+        of_kind.map(|pending| pending.count).max().unwrap_or(0)
     };
     Rejection::TopicNotDrained {
         messages: most(&[Kind::Unconsumed, Kind::Unpulled]),

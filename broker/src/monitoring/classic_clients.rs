@@ -58,7 +58,10 @@ fn consume_mode(member: &Consumer) -> &'static str {
 /// With RocketMQ's label values, such as `java` and `v4_9_8`.
 fn library(client: &Client) -> ClientLibrary {
     let is_plain = (1..=LANGUAGE_CHARS).contains(&client.language.len())
-        && client.language.chars().all(|it| it.is_ascii_alphabetic() || it == '_');
+        && client
+            .language
+            .chars()
+            .all(|character| character.is_ascii_alphabetic() || character == '_');
     let language = if is_plain { client.language.to_lowercase() } else { "other".to_owned() };
     let version = match proto::remoting::version_name(client.version) {
         Some(name) => format!("v{}", name.to_lowercase().replace(['.', '-'], "_")),
@@ -74,8 +77,9 @@ mod tests {
     #[test]
     fn labels_are_those_of_rocketmq_and_need_no_escaping() {
         let labels = |language: &str, version| {
-            let it = library(&Client { language: language.into(), version, ..Client::default() });
-            format!("{} {}", it.language, it.version)
+            let labels =
+                library(&Client { language: language.into(), version, ..Client::default() });
+            format!("{} {}", labels.language, labels.version)
         };
         assert_eq!(labels("JAVA", 409), "java v4_9_8");
         assert_eq!(labels("NODE_JS", 512), "node_js v5_5_0_snapshot");

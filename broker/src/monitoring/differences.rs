@@ -38,10 +38,11 @@ impl DifferenceGauges {
     }
 
     pub(crate) fn update(&self, comparison: &ReplicaComparison) {
-        let builds = comparison.differences.iter().find(|it| it.setting.is_empty());
+        let builds = comparison.differences.iter().find(|difference| difference.setting.is_empty());
         let builds = builds.map_or(1, |difference| difference.values.len());
-        let settings = comparison.differences.iter().filter(|it| !it.setting.is_empty());
-        let not_compared = comparison.replicas.iter().filter(|it| !it.problem.is_empty());
+        let settings =
+            comparison.differences.iter().filter(|difference| !difference.setting.is_empty());
+        let not_compared = comparison.replicas.iter().filter(|replica| !replica.problem.is_empty());
         for (gauge, count) in [
             (&self.builds, builds),
             (&self.settings, settings.count()),

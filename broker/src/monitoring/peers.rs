@@ -31,10 +31,14 @@ impl PeerGauges {
 
     pub(crate) fn update<O: Send + 'static>(&self, group: &Group<O>) {
         let [mut round_trips, mut entries, mut bytes] = <[Series; 3]>::default();
-        round_trips.extend(group.round_trips().into_iter().map(|(id, it)| (id, it.as_secs_f64())));
+        round_trips.extend(
+            group.round_trips().into_iter().map(|(id, round_trip)| (id, round_trip.as_secs_f64())),
+        );
         if let Some(replication) = group.replication() {
-            let lags =
-                replication.members.iter().filter_map(|it| Some((it.member.node_id, it.lag?)));
+            let lags = replication
+                .members
+                .iter()
+                .filter_map(|progress| Some((progress.member.node_id, progress.lag?)));
             for (peer, lag) in lags.filter(|(peer, _)| *peer != replication.leader) {
                 entries.push((peer, lag.entries as f64));
                 bytes.push((peer, lag.bytes as f64));

@@ -169,9 +169,12 @@ impl Rates {
         let counters = &self.state().counters;
         match only {
             Some(series) => {
-                Vec::from_iter(counters.get(series).and_then(|it| unrecorded(series, it)))
+                Vec::from_iter(counters.get(series).and_then(|counter| unrecorded(series, counter)))
             }
-            None => counters.iter().filter_map(|(series, it)| unrecorded(series, it)).collect(),
+            None => counters
+                .iter()
+                .filter_map(|(series, counter)| unrecorded(series, counter))
+                .collect(),
         }
     }
 
@@ -260,7 +263,8 @@ impl Rates {
     }
 
     fn days(&self, series: &Series) -> [u64; 3] {
-        let days = |it: &Counter| [it.midnights[0], it.midnights[1], it.now.messages];
+        let days =
+            |counter: &Counter| [counter.midnights[0], counter.midnights[1], counter.now.messages];
         self.state().counters.get(series).map(days).unwrap_or_default()
     }
 

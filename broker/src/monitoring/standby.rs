@@ -58,8 +58,9 @@ pub(crate) fn entries(status: &GetStatusResponse) -> Vec<(&'static str, String)>
         return Vec::new();
     }
     let ids = |only_connected: bool| {
-        let standbys = status.standbys.iter().filter(|it| it.is_connected || !only_connected);
-        standbys.map(|it| it.node_id.to_string()).collect::<Vec<_>>().join(",")
+        let standbys =
+            status.standbys.iter().filter(|standby| standby.is_connected || !only_connected);
+        standbys.map(|standby| standby.node_id.to_string()).collect::<Vec<_>>().join(",")
     };
     let mut rows = vec![("standbyNodes", ids(false)), ("standbyNodesConnected", ids(true))];
     if let Some(loss) = status.loss {

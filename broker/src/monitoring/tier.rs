@@ -91,7 +91,9 @@ impl TierMetrics {
         let mut rows = vec![("tierError", self.problem())];
         let status = self.status();
         rows.push(("tierDamagedObjects", status.damaged_objects.to_string()));
-        rows.extend(status.totals.map(|it| ("tierUploadLagSeconds", it.lag_seconds.to_string())));
+        rows.extend(
+            status.totals.map(|totals| ("tierUploadLagSeconds", totals.lag_seconds.to_string())),
+        );
         rows
     }
 }
@@ -118,12 +120,12 @@ impl Collector for TierMetrics {
             ("tier_damaged_objects", "Missing or corrupt objects", status.damaged_objects),
             ("tier_healthy", "Whether the store works", status.problems.is_empty().into()),
         ];
-        let of_leader = status.totals.into_iter().flat_map(|it| {
+        let of_leader = status.totals.into_iter().flat_map(|totals| {
             [
-                ("tier_upload_lag_seconds", "How long an upload is overdue", it.lag_seconds),
-                ("tier_objects", "Objects with retained messages", it.objects),
-                ("tier_bytes", "Size of the objects with retained messages", it.bytes),
-                ("tier_dropped_objects", "Objects that await deletion", it.dropped_objects),
+                ("tier_upload_lag_seconds", "How long an upload is overdue", totals.lag_seconds),
+                ("tier_objects", "Objects with retained messages", totals.objects),
+                ("tier_bytes", "Size of the objects with retained messages", totals.bytes),
+                ("tier_dropped_objects", "Objects that await deletion", totals.dropped_objects),
             ]
         });
         for (name, help, value) in of_node.into_iter().chain(of_leader) {

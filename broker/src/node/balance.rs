@@ -108,11 +108,11 @@ async fn locate(nodes: &NodeAdmin, address: &str) -> Location {
         warn!(%address, error, "cannot reach a broker at its advertised address; leaders may stay unbalanced");
     });
     let stats = stats.ok().map(tonic::Response::into_inner);
-    let entry = stats.iter().flat_map(|it| &it.runtime).find(|entry| entry.key == MACHINE_ID);
+    let entry = stats.iter().flat_map(|stats| &stats.runtime).find(|entry| entry.key == MACHINE_ID);
     Location {
         host: split_address(address).map_or(address, |(host, _)| host).to_owned(),
         machine_id: entry.map(|entry| entry.value.clone()),
-        leads: stats.map(|it| it.leads),
+        leads: stats.map(|stats| stats.leads),
     }
 }
 
@@ -126,15 +126,15 @@ fn choose(
     if leaders.iter().any(|leader| leader.leads != Some(true)) {
         return None;
     }
-    let reachable = alternatives.iter().filter(|(_, it)| it.leads.is_some());
+    let reachable = alternatives.iter().filter(|(_, location)| location.leads.is_some());
     let better = reachable.filter_map(|(id, other)| {
         // Hosts stand in where ids are missing, or do not tell the two replicas apart.
         let by_id = other.machine_id != own.machine_id
-            && leaders.iter().chain([own, other]).all(|it| it.machine_id.is_some());
+            && leaders.iter().chain([own, other]).all(|location| location.machine_id.is_some());
         let count = |at: &Location| {
-            let shares = |it: &&Location| match by_id {
-                true => it.machine_id == at.machine_id,
-                false => it.host == at.host,
+            let shares = |location: &&Location| match by_id {
+                true => location.machine_id == at.machine_id,
+                false => location.host == at.host,
             };
             leaders.iter().filter(shares).count()
         };
@@ -155,7 +155,8 @@ mod tests {
 
     /// The choice of node 1.
     fn choice([own, two, three]: [&str; 3], leaders: &[Location]) -> Option<u64> {
-        choose(&at(own), &[(NodeId(2), at(two)), (NodeId(3), at(three))], leaders).map(|it| it.0)
+        choose(&at(own), &[(NodeId(2), at(two)), (NodeId(3), at(three))], leaders)
+            .map(|chosen| chosen.0)
     }
 
     #[test]

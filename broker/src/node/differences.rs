@@ -29,7 +29,9 @@ pub(super) async fn run(broker: Arc<Broker>, admin: AdminFanout<Arc<RemoteDirect
         live.extend(broker.view.live_settings());
 
         // A node that waits to be added may not know its broker group yet.
-        if let Some(mut comparison) = response.ok().and_then(|it| it.into_inner().groups.pop()) {
+        if let Some(mut comparison) =
+            response.ok().and_then(|response| response.into_inner().groups.pop())
+        {
             broker.retention.note_compared_limits(&comparison.replicas, &live);
             keep_unverified(&previous, &mut comparison);
             broker.replica.metrics.differences.update(&comparison);
@@ -47,7 +49,7 @@ fn keep_unverified(previous: &[ReplicaDifference], comparison: &mut ReplicaCompa
     for difference in previous {
         let mut values = difference.values.iter();
         if values.any(|value| value.node_ids.iter().all(|id| silent.contains(id)))
-            && comparison.differences.iter().all(|it| it.setting != difference.setting)
+            && comparison.differences.iter().all(|listed| listed.setting != difference.setting)
         {
             comparison.differences.push(difference.clone());
         }
@@ -55,7 +57,7 @@ fn keep_unverified(previous: &[ReplicaDifference], comparison: &mut ReplicaCompa
 }
 
 fn log_changes(previous: &[ReplicaDifference], current: &[ReplicaDifference]) {
-    for new in current.iter().filter(|it| !previous.contains(it)) {
+    for new in current.iter().filter(|difference| !previous.contains(difference)) {
         let difference = differences::describe(new);
         warn!("the broker group may behave differently under another leader: {difference}");
     }

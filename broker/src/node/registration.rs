@@ -325,7 +325,7 @@ impl Reporter {
         match result {
             Ok(Ok(response)) => {
                 let expiry = response.metadata().get(header::CERTIFICATE_EXPIRY);
-                let expiry = expiry.and_then(|it| it.to_str().ok()?.parse().ok());
+                let expiry = expiry.and_then(|value| value.to_str().ok()?.parse().ok());
                 self.accepts_changes = response.metadata().contains_key(header::TOPIC_CHANGES);
                 let response = response.into_inner();
                 let states = &self.registration.broker.replica.metrics.name_servers;

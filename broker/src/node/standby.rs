@@ -101,7 +101,7 @@ impl RegionTask {
     /// operator who must promote this one has only this replica's users.
     fn confirm_own_users(&self) {
         let replica = &self.broker.replica;
-        if let Some(users) = self.authorizer.as_ref().map(|it| it.users())
+        if let Some(users) = self.authorizer.as_ref().map(|authorizer| authorizer.users())
             && !replica.is_active()
             && !users.has_synced(replica.name())
             && replica.regions().view().leader_id == 0

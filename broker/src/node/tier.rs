@@ -97,13 +97,17 @@ async fn choose_successor(broker: &Broker, peers: &Peers) -> Option<NodeId> {
     let mut request = DescribeReplicasRequest::default();
     request.broker_name = broker.name().to_string();
     let response = peers.describe_replicas(Request::new(request)).await;
-    let groups = response.map(|it| it.into_inner().groups).unwrap_or_default();
+    let groups = response.map(|response| response.into_inner().groups).unwrap_or_default();
     let replicas = groups.iter().flat_map(|group| &group.replicas);
-    let able: Vec<_> = replicas.filter(|it| it.reaches_tier).map(|it| NodeId(it.node_id)).collect();
+    let able: Vec<_> = replicas
+        .filter(|replica| replica.reaches_tier)
+        .map(|replica| NodeId(replica.node_id))
+        .collect();
     let status = broker.replica.group.status();
-    let voters = status.members.iter().filter(|it| it.voter && it.node_id != status.node_id);
-    let voters = voters.map(|it| it.node_id);
-    let best = voters.clone().filter(|it| able.contains(it)).choose(&mut rand::rng());
+    let voters =
+        status.members.iter().filter(|member| member.voter && member.node_id != status.node_id);
+    let voters = voters.map(|member| member.node_id);
+    let best = voters.clone().filter(|voter| able.contains(voter)).choose(&mut rand::rng());
     if broker.view.lacks_objects() {
         return best.or_else(|| voters.choose(&mut rand::rng()));
     }

@@ -161,7 +161,7 @@ impl Convert {
         let mut text = line("dLegerPeers", &peers.join(";")) + &line("namesrvAddr", &name_servers);
         text += &match old.take("namesrvAddr") {
             Some(entry) => {
-                let is_ours = |old: &str| split_list(&name_servers).any(|it| it == old);
+                let is_ours = |old: &str| split_list(&name_servers).any(|address| address == old);
                 ensure!(
                     !split_list(&entry.value).any(is_ours),
                     "RocketMQ's NameServers are at {}; give RaftMQ's other addresses with --namesrv",

@@ -284,7 +284,9 @@ mod tests {
         let (loaded, warnings) = load_layers(&args(&list), []).expect("good settings");
         assert_eq!(loaded.config.advertise.0, ["10.0.0.1:10911"]);
         assert_eq!(loaded.config.namesrv.0, ["a:1", "b:2"]);
-        let named = |key| warnings.iter().any(|it| it.contains(key) && it.contains("comment"));
+        let named = |key| {
+            warnings.iter().any(|warning| warning.contains(key) && warning.contains("comment"))
+        };
         assert!(named("brokerIP1") && named("namesrvAddr"), "{warnings:?}");
     }
 
@@ -295,7 +297,7 @@ mod tests {
             let (loaded, warnings) = load_layers(&args(&list), []).expect("good settings");
             assert_eq!(loaded.config.flat(), Config::dev().flat());
             assert_eq!(loaded.config.classic.max_message_size, 4 << 20);
-            assert!(warnings.iter().any(|it| it.starts_with(key)), "{warnings:?}");
+            assert!(warnings.iter().any(|warning| warning.starts_with(key)), "{warnings:?}");
         }
     }
 

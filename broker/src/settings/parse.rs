@@ -30,7 +30,7 @@ pub(super) fn request_mode(text: &str) -> Result<RequestMode, String> {
 }
 
 pub(super) fn pull_batch(text: &str) -> Result<usize, String> {
-    let count = text.parse().ok().filter(|it| (1..=PULL_BATCH).contains(it));
+    let count = text.parse().ok().filter(|count| (1..=PULL_BATCH).contains(count));
     count.ok_or_else(|| format!("expected 1 to {PULL_BATCH}"))
 }
 
@@ -47,7 +47,7 @@ pub(super) fn upload_rate(text: &str) -> Result<u64, String> {
 }
 
 pub(super) fn addresses(text: &str) -> Result<Vec<String>, String> {
-    let addresses = split_list(text).filter(|it| !it.is_empty());
+    let addresses = split_list(text).filter(|address| !address.is_empty());
     addresses.map(|address| check_address(address).map(|()| address.to_owned())).collect()
 }
 

@@ -59,11 +59,11 @@ impl Config {
         let Some(shared) = self.remoting.group_address() else {
             return refuse("needs remoting.advertise, and remoting.route = broker");
         };
-        let gaps = |list: &str| Vec::from_iter(list.split(',').map(|it| it.trim().is_empty()));
+        let gaps = |list: &str| Vec::from_iter(list.split(',').map(|item| item.trim().is_empty()));
         if gaps(value) != gaps(shared) {
             return refuse("expected one HOST:PORT for each address of remoting.advertise");
         }
-        let mut addresses = value.split(',').map(str::trim).filter(|it| !it.is_empty());
+        let mut addresses = value.split(',').map(str::trim).filter(|address| !address.is_empty());
         if !addresses.all(is_dialable) {
             return refuse("expected HOST:PORT, at which clients reach the balancer");
         }
@@ -322,7 +322,10 @@ fn is_dialable(address: &str) -> bool {
         return socket.port() != 0 && !socket.ip().is_unspecified();
     }
     let is_name = |host: &str| {
-        !host.is_empty() && host.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+        !host.is_empty()
+            && host
+                .chars()
+                .all(|character| character.is_ascii_alphanumeric() || "._-".contains(character))
     };
     proto::address::split_address(address).is_some_and(|(host, port)| port != 0 && is_name(host))
 }

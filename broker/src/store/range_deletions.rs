@@ -111,7 +111,7 @@ mod tests {
         let keys = u32::try_from(keys).unwrap();
         let mut batch = Batch::default();
         for range in 0..count {
-            let [from, below] = [range, range + 1].map(|it| (2 * keys * it).to_be_bytes());
+            let [from, below] = [range, range + 1].map(|range| (2 * keys * range).to_be_bytes());
             batch.delete_range(Family::Queue, &from, &below);
         }
         batch.without_short_ranges(&filled(count * keys)).unwrap().range_deletions()

@@ -65,7 +65,7 @@ impl Tier {
             self.metrics.report(Activity::Probe, None);
         } else if was_overdue {
             let error = self.probe().await.err();
-            self.metrics.report(Activity::Probe, error.map(|it| it.to_string()));
+            self.metrics.report(Activity::Probe, error.map(|error| error.to_string()));
         } else {
             // A new leader may be about to write it.
             lock(&self.access).is_confirmed = false;

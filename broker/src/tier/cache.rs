@@ -34,7 +34,7 @@ pub(super) struct Load<T>(watch::Receiver<Option<Result<Arc<T>, TierError>>>);
 
 impl<T> Load<T> {
     pub(super) async fn wait(mut self) -> Result<Arc<T>, TierError> {
-        let result = self.0.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        let result = self.0.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
         result.unwrap_or_else(|| Err(TierError::stopped()))
     }
 }
@@ -110,8 +110,9 @@ impl<K: Ord + Copy + Send + 'static, T: Send + Sync + 'static> Cache<K, T> {
     pub(super) fn spare_bytes(&self) -> usize {
         let slots = self.lock();
         let now = Instant::now();
-        let unread = slots.by_key.values().filter(|it| it.is_unread && now < it.needed_until());
-        (self.limit / 2).saturating_sub(unread.map(|it| it.bytes).sum())
+        let unread =
+            slots.by_key.values().filter(|slot| slot.is_unread && now < slot.needed_until());
+        (self.limit / 2).saturating_sub(unread.map(|slot| slot.bytes).sum())
     }
 
     /// Starts `load`, unless the key is cached or loading.
@@ -153,7 +154,7 @@ impl<K: Ord + Copy + Send + 'static, T: Send + Sync + 'static> Cache<K, T> {
                 if slots
                     .by_key
                     .get(&key)
-                    .is_some_and(|it| it.load.0.same_channel(&sender.subscribe()))
+                    .is_some_and(|slot| slot.load.0.same_channel(&sender.subscribe()))
                 {
                     slots.remove(&key);
                 }

@@ -61,8 +61,9 @@ impl Tier {
         }
         // After a crash or an absence, the stored state may name objects that were deleted since.
         // The running replica checks again.
-        let is_ahead =
-            |it: Owner| retired < it.retired || it.url == self.url && time.0 < it.time_ms;
+        let is_ahead = |owner: Owner| {
+            retired < owner.retired || owner.url == self.url && time.0 < owner.time_ms
+        };
         if let Some(directory) = header.last_directory()
             && self.owner(directory).await.is_ok_and(is_ahead)
         {
@@ -152,7 +153,8 @@ impl Tier {
     }
 
     async fn check_object(&self, id: ObjectId) -> Result<(), TierError> {
-        let object = self.state.read().tier.live_object(id)?.filter(|it| !it.record.skipped);
+        let object =
+            self.state.read().tier.live_object(id)?.filter(|object| !object.record.skipped);
         let Some(object) = object else { return Ok(()) };
         let Err(error) = self.get_part(&object, Part::index_of(&object.record)).await else {
             return Ok(());

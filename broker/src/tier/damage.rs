@@ -19,8 +19,11 @@ const CONCURRENT_PARTS: usize = 16;
 
 impl TierError {
     pub(crate) fn damaged(DamagedObject { problem, topic, ranges, .. }: &DamagedObject) -> Self {
-        let describe = |it: &OffsetRange| {
-            format!(", queue {} offsets {} to {}", it.queue_id, it.first_offset, it.last_offset)
+        let describe = |range: &OffsetRange| {
+            format!(
+                ", queue {} offsets {} to {}",
+                range.queue_id, range.first_offset, range.last_offset
+            )
         };
         let listed: String = ranges.iter().take(MAX_LISTED).map(describe).collect();
         let more = if ranges.len() > MAX_LISTED { ", and more" } else { "" };
@@ -75,7 +78,8 @@ impl Tier {
         let all = 0..record.size.into();
         let mut verifier = Verifier::new(record);
         let unreadable = |error| (error, Index::lost(record).blocks);
-        let read = self.store.visit_range(&name, all.clone(), &mut |it| verifier.update(it)).await;
+        let read =
+            self.store.visit_range(&name, all.clone(), &mut |bytes| verifier.update(bytes)).await;
         match self.counted(read) {
             Err(Error::Corrupt { .. }) => return self.compare_parts(object).boxed().await,
             read => read.map_err(unreadable)?,
@@ -96,10 +100,11 @@ impl Tier {
         let index =
             self.get_part(object, Part::index_of(&object.record)).await.map_err(unreadable)?;
         let Some(index) = Index::parse(&index) else { return Ok(()) };
-        let blocks = index.blocks.iter().map(|it| (it.part, Some(*it)));
-        let parts: Vec<_> = blocks.chain(index.pages.iter().map(|it| (it.part, None))).collect();
+        let blocks = index.blocks.iter().map(|block| (block.part, Some(*block)));
+        let parts: Vec<_> =
+            blocks.chain(index.pages.iter().map(|page| (page.part, None))).collect();
         let reads = stream::iter(parts).map(|(part, block)| {
-            self.get_part(object, part).map(move |it| (it.err(), block)).boxed()
+            self.get_part(object, part).map(move |result| (result.err(), block)).boxed()
         });
         let mut reads = reads.buffered(CONCURRENT_PARTS);
         let mut found: Option<(Error, Vec<BlockInfo>)> = None;
@@ -141,7 +146,7 @@ impl Tier {
         damage.skipped = error.is_damage() && object.record.has_skipped(&damage.ranges);
         let state = self.state.read();
         let topic = state.catalog.topics.find_id(object.id.topic);
-        damage.topic.extend(topic.map(|it| it.name().as_str()));
+        damage.topic.extend(topic.map(|topic| topic.name().as_str()));
         damage.is_local = state.tier.cold(object.id.topic).end <= object.id.number;
         damage
     }
@@ -149,10 +154,10 @@ impl Tier {
     pub(super) fn remember_damage(&self, object: &Object, damage: &DamagedObject) {
         let mut known = lock(&self.damaged);
         if known.len() >= MAX_DAMAGED {
-            known.retain(|_, it| !it.skipped);
+            known.retain(|_, damage| !damage.skipped);
         }
         if known.len() < MAX_DAMAGED
-            && known.insert(object.id, damage.clone()).is_none_or(|it| it.skipped)
+            && known.insert(object.id, damage.clone()).is_none_or(|earlier| earlier.skipped)
             && !damage.skipped
         {
             let effect =
@@ -162,7 +167,7 @@ impl Tier {
     }
 
     pub(crate) fn is_damaged(&self, object: &Object) -> bool {
-        lock(&self.damaged).get(&object.id).is_some_and(|it| names(it, object))
+        lock(&self.damaged).get(&object.id).is_some_and(|damage| names(damage, object))
     }
 
     /// The damaged objects that this replica has met, unless they were dropped or replaced since.
@@ -171,9 +176,9 @@ impl Tier {
         let mut current = Vec::new();
         for (id, mut damage) in known {
             let object = self.state.read().tier.live_object(id).ok().flatten();
-            if let Some(object) = object.filter(|it| names(&damage, it)) {
+            if let Some(object) = object.filter(|object| names(&damage, object)) {
                 damage.skipped = object.record.has_skipped(&damage.ranges);
-                lock(&self.damaged).entry(id).and_modify(|it| it.skipped = damage.skipped);
+                lock(&self.damaged).entry(id).and_modify(|known| known.skipped = damage.skipped);
                 current.push((object, damage));
             } else {
                 lock(&self.damaged).remove(&id);
@@ -192,7 +197,7 @@ pub(super) fn corrupt_blocks(record: &ObjectRecord, bytes: &[u8]) -> Option<Vec<
     let Some(mut index) = Part::index_of(record).within(bytes).and_then(Index::parse) else {
         return Some(Index::lost(record).blocks);
     };
-    index.blocks.retain(|it| it.part.within(bytes).is_none());
-    index.pages.retain(|it| it.part.within(bytes).is_none());
+    index.blocks.retain(|block| block.part.within(bytes).is_none());
+    index.pages.retain(|page| page.part.within(bytes).is_none());
     (!index.blocks.is_empty() || !index.pages.is_empty()).then_some(index.blocks)
 }

@@ -81,7 +81,8 @@ impl Tier {
             None if was_refused => {}
             Some(_) | None => return,
         }
-        self.metrics.report(Activity::Read, refused.values().next().map(|it| it.error.clone()));
+        self.metrics
+            .report(Activity::Read, refused.values().next().map(|failure| failure.error.clone()));
     }
 
     /// Repeats the refused reads, and forgets those of objects that were dropped or replaced.
@@ -89,7 +90,7 @@ impl Tier {
         let refused = lock(&self.failures).refused.clone();
         for (id, RefusedRead { object, part, .. }) in refused {
             let current = self.state.read().tier.live_object(id).ok().flatten();
-            if current.is_some_and(|it| it.record.serial == object.record.serial) {
+            if current.is_some_and(|current| current.record.serial == object.record.serial) {
                 // It records the result.
                 let _ = self.get_part(&object, part).await;
             } else {

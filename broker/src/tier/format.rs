@@ -48,7 +48,10 @@ impl Part {
 
     /// Its bytes in a whole object, if they are intact.
     pub(super) fn within(self, object: &[u8]) -> Option<&[u8]> {
-        object.get(self.start as usize..)?.get(..self.len as usize).filter(|it| self.matches(it))
+        object
+            .get(self.start as usize..)?
+            .get(..self.len as usize)
+            .filter(|bytes| self.matches(bytes))
     }
 }
 
@@ -135,9 +138,10 @@ impl Index {
         queue: QueueId,
         offset: QueueOffset,
     ) -> impl Iterator<Item = BlockInfo> {
-        let first =
-            self.blocks.partition_point(|it| (it.queue, it.offsets().end) <= (queue.0, offset));
-        self.blocks[first..].iter().copied().take_while(move |it| it.queue == queue.0)
+        let first = self
+            .blocks
+            .partition_point(|block| (block.queue, block.offsets().end) <= (queue.0, offset));
+        self.blocks[first..].iter().copied().take_while(move |block| block.queue == queue.0)
     }
 }
 
@@ -164,10 +168,11 @@ impl Verifier {
     }
 
     pub(super) fn is_intact(&self) -> bool {
-        let bytes = Some(&self.index_bytes[..]).filter(|it| self.index.matches(it));
+        let bytes = Some(&self.index_bytes[..]).filter(|bytes| self.index.matches(bytes));
         let Some(Index { blocks, pages, .. }) = bytes.and_then(Index::parse) else { return false };
         let mut expected = Hasher::new();
-        for part in blocks.iter().map(|it| it.part).chain(pages.iter().map(|it| it.part)) {
+        for part in blocks.iter().map(|block| block.part).chain(pages.iter().map(|page| page.part))
+        {
             expected.combine(&Hasher::new_with_initial_len(part.crc, part.len.into()));
         }
         expected.finalize() == self.crc.clone().finalize()
@@ -245,7 +250,10 @@ impl ObjectWriter {
     ) {
         let len = size(MESSAGE_HEADER + message.len());
         let blocks = &mut self.index.blocks;
-        if blocks.last().is_none_or(|it| it.queue != queue.0 || it.part.len + len > BLOCK_BYTES) {
+        if blocks
+            .last()
+            .is_none_or(|block| block.queue != queue.0 || block.part.len + len > BLOCK_BYTES)
+        {
             blocks.push(BlockInfo {
                 part: Part { start: size(self.bytes.len()), ..Part::default() },
                 queue: queue.0,

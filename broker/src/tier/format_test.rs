@@ -72,7 +72,7 @@ fn every_flipped_bit_and_truncation_is_found() {
         let mut flipped = bytes.to_vec();
         flipped[bit / 8] ^= 1 << (bit % 8);
         let queues: Vec<_> =
-            corrupt_blocks(&record, &flipped).unwrap().iter().map(|it| it.queue).collect();
+            corrupt_blocks(&record, &flipped).unwrap().iter().map(|block| block.queue).collect();
         let expected: &[u32] = match bit / 8 {
             0..46 => &[0],
             46..92 => &[1],

@@ -10,7 +10,7 @@ pub(crate) fn directory_name(directory: u64) -> String {
 }
 
 pub(super) fn parse_directory(name: &str) -> Option<u64> {
-    u64::from_str_radix(name, 16).ok().filter(|it| directory_name(*it) == name)
+    u64::from_str_radix(name, 16).ok().filter(|directory| directory_name(*directory) == name)
 }
 
 /// `DIRECTORY/TOPIC-NUMBER-TERM-NONCE.tier`. No two uploads have the same name.

@@ -71,8 +71,9 @@ impl Tier {
             let tier = &self.state.read().tier;
             let header = &tier.header;
             let is_reader = !header.inherited.is_empty() && header.adopted.is_none();
-            let read = tier.topics.iter().filter(|(_, it)| is_reader && !it.live().is_empty());
-            let dropped = tier.topics.iter().filter(|(_, it)| it.forgotten < it.first);
+            let read =
+                tier.topics.iter().filter(|(_, topic)| is_reader && !topic.live().is_empty());
+            let dropped = tier.topics.iter().filter(|(_, topic)| topic.forgotten < topic.first);
             let owner = Owner {
                 time_ms: now.0,
                 url: self.url.clone(),
@@ -80,8 +81,8 @@ impl Tier {
                 uploads: header.next_serial,
                 retired: tier.retired_objects(),
                 adopted: header.adopted.is_some(),
-                reads: Some(read.map(|(topic, it)| (topic.0, it.live())).collect()),
-                dropped: dropped.map(|(topic, it)| (topic.0, it.first)).collect(),
+                reads: Some(read.map(|(topic, tiered)| (topic.0, tiered.live())).collect()),
+                dropped: dropped.map(|(topic, tiered)| (topic.0, tiered.first)).collect(),
             };
             (owner, is_reader)
         };
@@ -111,10 +112,12 @@ impl Tier {
         header: &TierHeader,
         now: Timestamp,
     ) -> Result<(), TierError> {
-        let is_inherited =
-            |name: &String| parse_directory(name).is_some_and(|it| header.inherited.contains(&it));
+        let is_inherited = |name: &String| {
+            parse_directory(name).is_some_and(|directory| header.inherited.contains(&directory))
+        };
         for name in self.store.directories().await? {
-            let Some(directory) = parse_directory(&name).filter(|it| Some(*it) != header.directory)
+            let Some(directory) =
+                parse_directory(&name).filter(|directory| Some(*directory) != header.directory)
             else {
                 continue;
             };

@@ -67,7 +67,7 @@ impl Tier {
             return Ok(range.start);
         }
         let index = self.index(object).wait().await?;
-        let info = index.blocks_from(queue, range.start).find(|it| time.0 <= it.last_time);
+        let info = index.blocks_from(queue, range.start).find(|block| time.0 <= block.last_time);
         let Some(info) = info else { return Ok(range.end) };
         let block = self.block(object, info, false).wait().await?;
         let found = block.messages.iter().find(|(entry, _)| time <= entry.visible);

@@ -94,7 +94,7 @@ impl Tier {
             let mut spare = self.blocks.spare_bytes();
             for info in index
                 .blocks_from(queue, offsets.start)
-                .take_while(|it| it.offsets().start < offsets.end)
+                .take_while(|block| block.offsets().start < offsets.end)
             {
                 if spare == 0 {
                     return Ok(());

@@ -27,7 +27,7 @@ impl Reader {
     /// Whether it retains one of these objects of a topic.
     pub(crate) fn needs(&self, topic: TopicId, numbers: &Range<u64>) -> bool {
         let Some(reads) = &self.reads else { return true };
-        reads.get(&topic.0).is_some_and(|it| it.start < numbers.end && numbers.start < it.end)
+        reads.get(&topic.0).is_some_and(|read| read.start < numbers.end && numbers.start < read.end)
     }
 }
 
@@ -43,12 +43,15 @@ impl Tier {
         now: Timestamp,
         keep: Duration,
     ) -> Result<Vec<Reader>, TierError> {
-        let is_ours = |it: u64| header.directory == Some(it) || header.inherited.contains(&it);
-        let deletes_in =
-            |it: u64| header.directory == Some(it) || header.adopted.is_some() && is_ours(it);
+        let is_ours = |directory: u64| {
+            header.directory == Some(directory) || header.inherited.contains(&directory)
+        };
+        let deletes_in = |directory: u64| {
+            header.directory == Some(directory) || header.adopted.is_some() && is_ours(directory)
+        };
         let names = self.store.directories().await?;
         let mut others: Vec<_> = names.iter().filter_map(|name| parse_directory(name)).collect();
-        others.retain(|it| !is_ours(*it));
+        others.retain(|directory| !is_ours(*directory));
         lock(&self.lapsed).retain(|directory, _| others.contains(directory));
         let mut readers = Vec::new();
         for directory in others {

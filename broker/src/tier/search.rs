@@ -54,7 +54,8 @@ impl Tier {
         let Search { topic, hash, .. } = *search;
         let (numbers, likely) = self.numbers_to_search(search)?;
         let newest = numbers.end.saturating_sub(MAX_OBJECTS).max(numbers.start)..numbers.end;
-        let order = likely.map(|it| (it, false)).chain(newest.rev().map(|it| (it, true)));
+        let order =
+            likely.map(|number| (number, false)).chain(newest.rev().map(|number| (number, true)));
         let lookups = order.map(|(number, is_in_order)| {
             let lookup = self.run(Arc::clone(self).look_up(ObjectId { topic, number }, hash));
             lookup.map(move |result| (result, is_in_order.then_some(number)))
@@ -94,15 +95,15 @@ impl Tier {
         let tier = &self.state.read().tier;
         let cold = tier.cold(*topic);
         let start =
-            tier.partition_point(*topic, cold.clone(), |it| it.last_time < times.start.0)?;
-        let end =
-            tier.partition_point(*topic, start..cold.end, |it| it.first_time < times.end.0)?;
+            tier.partition_point(*topic, cold.clone(), |record| record.last_time < times.start.0)?;
+        let end = tier
+            .partition_point(*topic, start..cold.end, |record| record.first_time < times.end.0)?;
         let end = end.min(search.below).max(start);
         // The newest objects are examined at once anyway.
         let older = start..end.saturating_sub(CONCURRENT_OBJECTS as u64).max(start);
         let likely = match search.likely {
             Some(time) => {
-                tier.partition_point(*topic, older.clone(), |it| it.last_time < time.0)?
+                tier.partition_point(*topic, older.clone(), |record| record.last_time < time.0)?
             }
             None => older.end,
         };
@@ -135,13 +136,14 @@ impl Tier {
         let mut reads = Vec::new();
         for &info in &self.index(object).wait().await?.blocks {
             let within;
-            (within, ordinals) =
-                ordinals.split_at(ordinals.partition_point(|it| *it < info.ordinal + info.count));
+            (within, ordinals) = ordinals
+                .split_at(ordinals.partition_point(|ordinal| *ordinal < info.ordinal + info.count));
             if !within.is_empty() {
                 reads.push(async move {
                     let block = self.block(object, info, false).wait().await?;
-                    let entries =
-                        within.iter().map(|it| block.messages[(it - info.ordinal) as usize].0);
+                    let entries = within
+                        .iter()
+                        .map(|ordinal| block.messages[(ordinal - info.ordinal) as usize].0);
                     Ok(entries.map(|entry| (block.queue, entry)).collect::<Vec<_>>())
                 });
             }

@@ -188,7 +188,8 @@ impl Client {
     /// Repeats the poll until it has a result other than "no message".
     pub(crate) async fn receive_next(&self, poll: ReceiveMessageRequest) -> Received {
         eventually("a message arrives", || async {
-            Some(self.receive(poll.clone()).await).filter(|it| it.status.code != MESSAGE_NOT_FOUND)
+            Some(self.receive(poll.clone()).await)
+                .filter(|response| response.status.code != MESSAGE_NOT_FOUND)
         })
         .await
     }

@@ -309,9 +309,9 @@ impl World {
             from: QueueOffset(from),
             to: QueueOffset(to),
             again: again
-                .map(|it| FifoRedelivery {
-                    offset: QueueOffset(it.offset),
-                    delivery: it.delivery,
+                .map(|delivery| FifoRedelivery {
+                    offset: QueueOffset(delivery.offset),
+                    delivery: delivery.delivery,
                     block: 0,
                 })
                 .collect(),
@@ -408,7 +408,11 @@ impl World {
             "the log is retained for these alone"
         );
         for me in 0..CLIENTS.len() {
-            let names = self.subscriptions.iter().filter(|it| it.1 == me).map(|it| lite(it.0));
+            let names = self
+                .subscriptions
+                .iter()
+                .filter(|subscription| subscription.1 == me)
+                .map(|subscription| lite(subscription.0));
             let found =
                 state.lite_subscriptions(&group(0), &client(me)).cloned().unwrap_or_default();
             assert_eq!(found, names.collect::<BTreeSet<_>>());
@@ -451,7 +455,7 @@ fn the_logs_redeliver_revoke_expire_and_reach_quotas() {
         for outcome in world.outcomes.iter().flatten() {
             match outcome {
                 Outcome::Popped { granted } => {
-                    reached[1] += granted.iter().filter(|it| it.attempt > 1).count();
+                    reached[1] += granted.iter().filter(|delivery| delivery.attempt > 1).count();
                 }
                 Outcome::LiteSynced { revoked } => reached[2] += revoked.len(),
                 Outcome::Rejected(Rejection::Lite(_)) => reached[3] += 1,

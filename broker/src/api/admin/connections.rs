@@ -17,13 +17,17 @@ pub(super) fn list(broker: &Broker) -> ListConnectionsResponse {
     let now = Instant::now();
     connections.extend(clients.iter().map(|(id, client)| connection(id, client, now)));
     connections.sort_by(|a, b| a.client_id.cmp(&b.client_id));
-    let grpc = clients.iter().filter_map(|(id, it)| Some((it.group.as_ref()?, id, &it.topics)));
+    let grpc = clients
+        .iter()
+        .filter_map(|(id, client)| Some((client.group.as_ref()?, id, &client.topics)));
     let mut groups = BTreeMap::<_, BTreeMap<_, _>>::new();
-    for (group, id, topics) in grpc.chain(classic.iter().map(|it| (&it.0, &it.1, &it.2))) {
+    for (group, id, topics) in
+        grpc.chain(classic.iter().map(|(group, id, topics)| (group, id, topics)))
+    {
         groups.entry(group).or_default().insert(id, topics);
     }
     let conflicts = groups.iter().flat_map(|(group, members)| Conflict::among(group, members));
-    let conflicts = conflicts.map(|it| it.to_string()).collect();
+    let conflicts = conflicts.map(|conflict| conflict.to_string()).collect();
     ListConnectionsResponse { error: None, connections, conflicts }
 }
 
@@ -31,9 +35,9 @@ pub(super) fn list(broker: &Broker) -> ListConnectionsResponse {
 fn classic_members(broker: &Broker) -> Vec<(ConsumerGroup, ClientId, Subscriptions)> {
     let mut members = Vec::new();
     for (_, client) in broker.clients.classic.find(|client| !client.consumers.is_empty()) {
-        members.extend(client.consumers.iter().filter_map(|it| {
-            let topics = classic_subscriptions(it);
-            let group = it.group.parse().ok()?;
+        members.extend(client.consumers.iter().filter_map(|consumer| {
+            let topics = classic_subscriptions(consumer);
+            let group = consumer.group.parse().ok()?;
             let id = client.client_id.parse().ok()?;
             (!topics.is_empty()).then_some((group, id, topics))
         }));
@@ -81,7 +85,7 @@ fn classic_connections(broker: &Broker) -> Vec<Connection> {
             group: group.to_owned(),
             ..Connection::default()
         };
-        let groups = client.producer_groups.iter().filter(|it| *it != INNER_PRODUCER);
+        let groups = client.producer_groups.iter().filter(|group| *group != INNER_PRODUCER);
         all.extend(groups.map(|group| member(ClientType::Producer, group)));
         for consumer in &client.consumers {
             let pushed = consumer.consume_type == "CONSUME_PASSIVELY";
@@ -93,8 +97,10 @@ fn classic_connections(broker: &Broker) -> Vec<Connection> {
             all.push(Connection { topics: topics.collect(), ..member(kind, &consumer.group) });
         }
     }
-    let key = |it: &Connection| (it.client_id.clone(), it.client_type, it.group.clone());
+    let key = |connection: &Connection| {
+        (connection.client_id.clone(), connection.client_type, connection.group.clone())
+    };
     all.sort_by_key(key);
-    all.dedup_by_key(|it| key(it));
+    all.dedup_by_key(|connection| key(connection));
     all
 }

@@ -124,14 +124,16 @@ pub(super) async fn list_lite_topics(
                     state.subscribed(group, client.as_ref(), prefix, after, most + 1);
                 let subscribed = |(name, clients): (&LiteTopic, &[ClientId])| {
                     let mut stored = state.lite_topics(&topic, Some(group), name.as_str(), "", 1);
-                    stored.pop().filter(|it| it.lite.name == *name).map(info).unwrap_or_else(|| {
-                        LiteTopicInfo {
+                    stored
+                        .pop()
+                        .filter(|stored| stored.lite.name == *name)
+                        .map(info)
+                        .unwrap_or_else(|| LiteTopicInfo {
                             name: name.to_string(),
                             broker_name: broker.name().to_string(),
                             subscribers: clients.iter().map(ToString::to_string).collect(),
                             ..LiteTopicInfo::default()
-                        }
-                    })
+                        })
                 };
                 (found.into_iter().map(subscribed).collect(), total)
             })

@@ -41,7 +41,7 @@ pub(super) async fn scan(
 ) -> Result<ScanMessagesResponse, Error> {
     let query = request.query.unwrap_or_default();
     let topic: Topic = query.topic.parse()?;
-    let given = |text: String| Some(text).filter(|it| !it.is_empty());
+    let given = |text: String| Some(text).filter(|text| !text.is_empty());
     let id = given(query.message_id).map(MessageQuery::Id);
     let sql = given(request.sql).map(|sql| sql.parse());
     let browse = Browse {

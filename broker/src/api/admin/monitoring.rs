@@ -83,11 +83,11 @@ pub(super) async fn clients(
     let rates = broker.replica.metrics.rates().delivery_rates(&group).into_iter();
     response.deliveries_per_second = rates.map(|(topic, rate)| (topic.to_string(), rate)).collect();
     for (queue, offset) in broker.offsets.pull_offsets(&group) {
-        let mut it = PullOffset::default();
-        it.topic = queue.topic.to_string();
-        it.queue_id = queue.id.0;
-        it.offset = offset.0;
-        response.pull_offsets.push(it);
+        let mut pull_offset = PullOffset::default();
+        pull_offset.topic = queue.topic.to_string();
+        pull_offset.queue_id = queue.id.0;
+        pull_offset.offset = offset.0;
+        response.pull_offsets.push(pull_offset);
     }
     Ok(response)
 }

@@ -75,8 +75,8 @@ impl LocalAdmin {
         response.messages.extend(page.result.found.into_iter().map(|found| stored(name, found)));
         response.truncated = page.result.truncated;
         response.objects = page.objects;
-        response.problem.extend(page.failure.map(|it| Error::from(it).to_string()));
-        response.next.extend(page.next.map(|it| it.to_string()));
+        response.problem.extend(page.failure.map(|failure| Error::from(failure).to_string()));
+        response.next.extend(page.next.map(|cursor| cursor.to_string()));
         Ok(response)
     }
 
@@ -253,8 +253,8 @@ pub(super) fn stored(name: &BrokerName, found: Found) -> StoredMessage {
         offset: found.entry.offset.0,
         stored_ms: found.entry.visible.0,
         log_offset: Some(found.entry.position)
-            .filter(|it| *it < machine::QueueEntry::OFFLOADED)
-            .map_or(0, |it| it.0),
+            .filter(|position| *position < machine::QueueEntry::OFFLOADED)
+            .map_or(0, |position| position.0),
         log_bytes: found.entry.len,
         message: Some(found.message),
     }

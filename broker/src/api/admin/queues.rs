@@ -78,7 +78,8 @@ pub(super) fn queue_config(state: &State, own: &BrokerName, topic: &TopicState) 
     wire.last_write_queues = config.last_write;
     wire.version = topic.config().version;
     wire.options = state.catalog.options_of_topic(topic.name()).cloned();
-    wire.keys = state.catalog.placement_history(topic.name()).and_then(|it| it.keys.clone());
+    wire.keys =
+        state.catalog.placement_history(topic.name()).and_then(|history| history.keys.clone());
     wire
 }
 

@@ -149,7 +149,7 @@ impl Admin for LocalAdmin {
                 topics: topics
                     .iter()
                     .map(|(topic, config)| {
-                        self.broker.view().read(|it| topic_info(it, topic, config))
+                        self.broker.view().read(|state| topic_info(state, topic, config))
                     })
                     .collect(),
             },
@@ -185,8 +185,9 @@ impl Admin for LocalAdmin {
         request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
         self.leading()?;
-        let group =
-            |(group, config)| self.broker.view().read(|it| groups::to_wire(it, &group, config));
+        let group = |(group, config)| {
+            self.broker.view().read(|state| groups::to_wire(state, &group, config))
+        };
         let groups = match Caller::of(&request).scope.group {
             Some(only) => {
                 self.broker.catalog.find_group(only, deadline()).await.map(Vec::from_iter)

@@ -60,7 +60,7 @@ fn collect(broker: &Broker, request: &ListStatsRequest) -> Result<ListStatsRespo
             let stats = group_stats(broker, &name, topic.as_ref(), group.is_some())?;
             response
                 .groups
-                .extend(Some(stats).filter(|it| topic.is_none() || !it.topics.is_empty()));
+                .extend(Some(stats).filter(|stats| topic.is_none() || !stats.topics.is_empty()));
         }
     }
     if request.with_history {
@@ -137,7 +137,7 @@ fn group_stats(
     }
     let letters = dead_letter_topic(group);
     if let Some(held) =
-        view.queue_range(&letters, DEAD_LETTER_QUEUE).ok().filter(|it| !it.is_empty())
+        view.queue_range(&letters, DEAD_LETTER_QUEUE).ok().filter(|offsets| !offsets.is_empty())
     {
         let last = view.entry_time(&letters, DEAD_LETTER_QUEUE, QueueOffset(held.end.0 - 1))?;
         stats.last_dead_letter_ms = last.map_or(0, |time| time.0);

@@ -290,7 +290,8 @@ fn announce(broker: &Broker, wire: &proto::session::Client, now: Instant) {
     broker.rollouts.note_settings(&id, client);
     let (Some(group), Some(before)) = (&client.group, before) else { return };
     // Only changes count: clients report a filter minutes after they first use it.
-    for (topic, filter) in client.topics.iter().filter(|(topic, it)| before.get(*topic) != Some(it))
+    for (topic, filter) in
+        client.topics.iter().filter(|(topic, filter)| before.get(*topic) != Some(filter))
     {
         let subscriber = (id.clone(), group.clone(), topic.clone());
         broker.clients.current_filters.update(&subscriber, || filter.clone());

@@ -123,7 +123,8 @@ fn a_rebuilt_topic_has_its_id_and_offsets_and_goes_on() {
         state.topic(&topic()).unwrap().offsets(QUEUE),
         Some(QueueOffset(10)..QueueOffset(16))
     );
-    let object = |at| state.object_of(&topic(), QUEUE, QueueOffset(at)).unwrap().map(|it| it.id);
+    let object =
+        |at| state.object_of(&topic(), QUEUE, QueueOffset(at)).unwrap().map(|object| object.id);
     assert_eq!([12, 15].map(object), [Some(first), None]);
 }
 
@@ -134,8 +135,9 @@ fn an_offload_frees_the_log_and_keeps_the_offsets() {
     assert_eq!((state.retained_of(&topic()).references, state.topic_bytes(&topic())), (3, 45));
     assert_eq!(state.floor().0, 7000);
     assert_eq!(state.scan(&topic(), QUEUE, QueueOffset(5), 9).unwrap(), [], "no scan skips ahead");
-    let number =
-        |at| state.object_of(&topic(), QUEUE, QueueOffset(at)).unwrap().map(|it| it.id.number);
+    let number = |at| {
+        state.object_of(&topic(), QUEUE, QueueOffset(at)).unwrap().map(|object| object.id.number)
+    };
     assert_eq!([2, 3, 5, 6].map(number), [Some(0), Some(1), Some(1), None]);
 }
 
@@ -164,8 +166,9 @@ fn only_the_next_object_of_this_term_is_recorded() {
 #[test]
 fn offloaded_messages_expire_an_object_at_a_time() {
     let mut script = tiered();
-    let end =
-        |time| script.state.older_than(&topic(), QUEUE, Timestamp(time), 9).unwrap().map(|it| it.0);
+    let end = |time| {
+        script.state.older_than(&topic(), QUEUE, Timestamp(time), 9).unwrap().map(|offset| offset.0)
+    };
     assert_eq!([20, 21, 50, 51, 61].map(end), [None, Some(3), Some(3), Some(6), Some(7)]);
     assert_eq!(script.state.oldest_of(&topic(), 29, 9).unwrap(), [(QUEUE, QueueOffset(3))]);
     expire(&mut script, 5);

@@ -93,8 +93,9 @@ impl Catalog {
         queue: QueueId,
     ) -> bool {
         let lite = self.topic(topic).and_then(|parent| parent.lite().get(queue));
-        let group =
-            self.lite_group(group).filter(|it| it.attributes.bind_topic.as_ref() == Some(topic));
+        let group = self
+            .lite_group(group)
+            .filter(|group| group.attributes.bind_topic.as_ref() == Some(topic));
         lite.zip(group).is_some_and(|(lite, group)| group.has(client, &lite.name))
     }
 }

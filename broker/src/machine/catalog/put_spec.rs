@@ -69,8 +69,12 @@ impl Catalog {
             let deleted = self.tombstones.version(Kind::Topic, c.topic.as_str());
             c.route.take_if(|route| route.config.version <= current.route.max(deleted));
             let is_absent = !exists && c.route.is_none();
-            c.retention.take_if(|it| is_absent || it.version <= current.retention.max(deleted));
-            c.attributes.take_if(|it| is_absent || it.version <= current.attributes.max(deleted));
+            c.retention.take_if(|retention| {
+                is_absent || retention.version <= current.retention.max(deleted)
+            });
+            c.attributes.take_if(|attributes| {
+                is_absent || attributes.version <= current.attributes.max(deleted)
+            });
         }
         match &c.route {
             Some(route) if c.create_only && exists && route.config.version != current.route => {
@@ -126,10 +130,11 @@ impl Catalog {
         let current = self.group_versions(&c.group);
         if c.is_copy {
             let deleted = self.tombstones.version(Kind::Group, c.group.as_str());
-            c.config.take_if(|it| it.version <= current.config.max(deleted));
-            c.enabled.take_if(|it| it.version <= current.enabled.max(deleted));
-            c.options.take_if(|it| it.version <= current.options.max(deleted));
-            c.attributes.take_if(|it| it.version <= current.attributes.max(deleted));
+            c.config.take_if(|config| config.version <= current.config.max(deleted));
+            c.enabled.take_if(|enabled| enabled.version <= current.enabled.max(deleted));
+            c.options.take_if(|options| options.version <= current.options.max(deleted));
+            c.attributes
+                .take_if(|attributes| attributes.version <= current.attributes.max(deleted));
         }
         check_version(c.config.as_ref(), current.config)?;
         check_version(c.enabled.as_ref(), current.enabled)?;

@@ -279,8 +279,12 @@ impl Encoding for MoveRetries {
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         let group = input.name("consumer group")?;
         let from = input.offset()?;
-        let retries = input.list(11, |it| {
-            Ok(MovedRetry { topic: it.name("topic")?, queue: it.queue()?, attempts: it.u32()? })
+        let retries = input.list(11, |input| {
+            Ok(MovedRetry {
+                topic: input.name("topic")?,
+                queue: input.queue()?,
+                attempts: input.u32()?,
+            })
         })?;
         Ok(Self { group, from, retries })
     }

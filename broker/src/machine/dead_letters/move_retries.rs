@@ -20,7 +20,8 @@ impl DeadLetterApplier<'_> {
         c: &MoveRetries,
     ) -> Result<Outcome, store::Error> {
         let found = self.catalog.topics.find(&remoting::retry_topic(&c.group));
-        let Some((topic, held)) = found.and_then(|(id, it)| Some((id, it.offsets(QUEUE)?))) else {
+        let Some((topic, held)) = found.and_then(|(id, topic)| Some((id, topic.offsets(QUEUE)?)))
+        else {
             return Ok(Outcome::Rejected(Rejection::TopicNotFound));
         };
         let Some(group) = self.catalog.groups.id(&c.group) else {
@@ -57,7 +58,8 @@ impl DeadLetterApplier<'_> {
         let target = self.catalog.topics.find(&retry.topic).filter(|(id, topic)| {
             *id != from.0 && topic.readable() > 0 && self.subscriptions.get(group, *id).is_some()
         });
-        let Some((topic, queue)) = target.map(|(id, it)| (id, it.target_queue(retry.queue))) else {
+        let Some((topic, queue)) = target.map(|(id, topic)| (id, topic.target_queue(retry.queue)))
+        else {
             let origin = Origin { topic: from.0, queue: from.1, offset: from.2, attempts };
             let name = self.catalog.groups.name(group).clone();
             return match self.add_dead_letter(at.stamp, &name, &found, origin) {
@@ -128,7 +130,8 @@ mod tests {
         let digest = script.state.digest();
         let mut script = script.restarted();
         assert_eq!(script.state.digest(), digest);
-        let attempts: Vec<_> = script.pops_range(1..3).iter().map(|it| it.attempt).collect();
+        let attempts: Vec<_> =
+            script.pops_range(1..3).iter().map(|delivery| delivery.attempt).collect();
         assert_eq!(attempts, [3, 6]);
     }
 }

@@ -21,7 +21,7 @@ impl DeadLetterApplier<'_> {
         let held = letters.offsets(QUEUE).unwrap_or_default();
         let next = self.dead_letters.redriven_to(self.catalog, &name, QUEUE);
         let mut count = 0;
-        for offset in c.offsets.iter().filter(|it| held.contains(it) && **it >= next) {
+        for offset in c.offsets.iter().filter(|offset| held.contains(offset) && **offset >= next) {
             let letter = (topic, QUEUE, *offset);
             if self.redrive_one(at, letter, Some(group))? {
                 self.dead_letters.resent.insert(letter);

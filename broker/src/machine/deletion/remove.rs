@@ -87,7 +87,8 @@ impl State {
             group.and_then(|group| self.rollouts.get(id, self.catalog.groups.name(group)));
         let in_queue = |queue| {
             let head = topic.any_head(queue);
-            let progress = subscription.map(|it| it.of(queue)).unwrap_or_default();
+            let progress =
+                subscription.map(|subscription| subscription.of(queue)).unwrap_or_default();
             let redriven =
                 self.dead_letters.redriven.get(&(id, queue)).copied().unwrap_or_default();
             let next = progress.next.max(head.min).max(redriven);

@@ -176,7 +176,11 @@ mod tests {
             assert!(named_by(&script, lost).is_empty());
         }
         let script = script.restarted();
-        assert!(kept.into_iter().map(|it| named_by(&script, it)).eq((0..4).map(|it| [it])));
+        assert!(
+            kept.into_iter()
+                .map(|ticket| named_by(&script, ticket))
+                .eq((0..4).map(|offset| [offset]))
+        );
     }
 
     #[test]

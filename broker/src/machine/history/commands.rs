@@ -29,7 +29,9 @@ impl Encoding for EndHistory {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { lost: input.list(16, |it| Ok(LogOffset(it.u64()?)..LogOffset(it.u64()?)))? })
+        Ok(Self {
+            lost: input.list(16, |input| Ok(LogOffset(input.u64()?)..LogOffset(input.u64()?)))?,
+        })
     }
 }
 

@@ -49,7 +49,7 @@ impl State {
             && !proto::queues::is_internal(&put.topic)
             && (self.catalog.topics.next_id().0..MAX_TOPIC_ID).contains(&first.topic.0)
             && starts.len() == put.config.queues as usize
-            && starts.iter().chain([&first.number]).all(|it| *it < MAX_NUMBER);
+            && starts.iter().chain([&first.number]).all(|number| *number < MAX_NUMBER);
         if !is_valid {
             return INVALID;
         }
@@ -75,8 +75,10 @@ impl State {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
         let heads = known.heads();
-        let is_next = self.tier.topics.get(&id.topic).is_some_and(|it| {
-            it.offloaded == id.number && it.next == id.number && it.offloaded_to == record.starts
+        let is_next = self.tier.topics.get(&id.topic).is_some_and(|tiered| {
+            tiered.offloaded == id.number
+                && tiered.next == id.number
+                && tiered.offloaded_to == record.starts
         });
         let is_valid = is_next
             && heads.iter().map(|head| head.max.0).eq(record.starts.iter().copied())

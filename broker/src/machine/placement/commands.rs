@@ -73,10 +73,10 @@ impl Sends {
         fn pick<T: Clone>(all: &[T], positions: impl Iterator<Item = usize>) -> Vec<T> {
             positions.map(|at| all[at].clone()).collect()
         }
-        let append = |it: &Append, positions| Append {
-            topic: it.topic.clone(),
-            queue: it.queue,
-            messages: pick(&it.messages, positions),
+        let append = |append: &Append, positions| Append {
+            topic: append.topic.clone(),
+            queue: append.queue,
+            messages: pick(&append.messages, positions),
         };
         match self {
             Self::Append(it) => Self::Append(append(it, positions)),

@@ -24,7 +24,7 @@ impl State {
         let group = self.catalog.ensure_group(&mut self.core, &c.group)?;
         let subscription = self.subscriptions.get(group, topic);
         if subscription.map_or(0, Subscription::last_reset) != c.reset
-            || subscription.is_some_and(|it| it.finished_version() >= c.version)
+            || subscription.is_some_and(|subscription| subscription.finished_version() >= c.version)
         {
             return Ok(Outcome::Done);
         }

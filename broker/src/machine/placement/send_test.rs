@@ -27,7 +27,7 @@ pub(in crate::machine) fn put(script: &mut Script, queues: u32, rule: &str, max_
     let hosts = writable_hosts(&config);
     let history = script.state.catalog.placement_history(&topic());
     let mut keys = TopicKeys::default();
-    keys.placement = match history.and_then(|it| it.placement()) {
+    keys.placement = match history.and_then(|history| history.placement()) {
         Some(placement) => placement.changed(hosts, config.version),
         None => KeyPlacement::initial(hosts),
     };
@@ -82,8 +82,8 @@ pub(super) fn placed(
 
 /// The offset of each message, and whether it was new.
 fn send(script: &mut Script, keys: &[u128]) -> Vec<(u64, bool)> {
-    let place = |it: StoredOnce| match it.location {
-        Location::Queue(_, QueueOffset(offset)) => (offset, it.first_message_id.is_none()),
+    let place = |stored: StoredOnce| match stored.location {
+        Location::Queue(_, QueueOffset(offset)) => (offset, stored.first_message_id.is_none()),
         other => panic!("{other:?}"),
     };
     placed(script, keys, plain(keys.len())).unwrap().into_iter().map(place).collect()

@@ -20,7 +20,7 @@ impl State {
     pub(crate) fn dedup_window(&self, topic: TopicId) -> Duration {
         match self.deduplication(topic) {
             Some(_) if Bug::B24.is_injected() => Duration::from_millis(100),
-            settings => Duration::from_millis(settings.map_or(0, |it| it.window_ms)),
+            settings => Duration::from_millis(settings.map_or(0, |settings| settings.window_ms)),
         }
     }
 

@@ -112,7 +112,7 @@ impl PopApplier<'_> {
             let early = Duration::from_millis(if Bug::B16.is_injected() { 500 } else { 0 });
             let now = at.stamp.plus(early);
             let ended = ended.filter(|d| d.id == again.delivery && d.due <= now);
-            let Some(ended) = ended.filter(|it| !self.awaits_dead_letter(&place, it.attempt))
+            let Some(ended) = ended.filter(|ended| !self.awaits_dead_letter(&place, ended.attempt))
             else {
                 continue;
             };
@@ -239,7 +239,7 @@ impl PopApplier<'_> {
         granted.extend(grants.iter().map(|grant| {
             let entry = if topic.is_offloaded(queue, grant.offset) { None } else { entries.next() };
             let (position, len) =
-                entry.map_or((QueueEntry::OFFLOADED, 0), |it| (it.position, it.len));
+                entry.map_or((QueueEntry::OFFLOADED, 0), |entry| (entry.position, entry.len));
             Granted {
                 queue,
                 offset: grant.offset,

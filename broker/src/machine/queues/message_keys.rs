@@ -290,7 +290,7 @@ impl MessageKeys {
     /// Makes `here` the previous block, and moves the keys of the one before into it if they fit.
     fn merge_with_previous(&mut self, batch: &mut Batch, mut here: CompactedBlock) {
         if let Some(earlier) =
-            self.previous.take_if(|it| it.keys.len() + here.keys.len() <= MERGED_MAX)
+            self.previous.take_if(|previous| previous.keys.len() + here.keys.len() <= MERGED_MAX)
         {
             keys::message_key::delete(batch, earlier.block);
             self.blocks.remove(&earlier.block);

@@ -249,7 +249,8 @@ mod tests {
     #[test]
     fn checksums_begin_at_their_feature_level_and_move_with_cached_entries() {
         let checksums = |script: &Script, entries: &[QueueEntry]| -> Vec<_> {
-            let wanted: Vec<_> = entries.iter().map(|it| MessageRef::new(QueueId(0), it)).collect();
+            let wanted: Vec<_> =
+                entries.iter().map(|entry| MessageRef::new(QueueId(0), entry)).collect();
             let found = script.state.checksums(&topic(), &wanted).unwrap();
             found.into_iter().map(|checksum| checksum.map(u32::from)).collect()
         };

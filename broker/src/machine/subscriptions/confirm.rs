@@ -20,7 +20,7 @@ impl InFlightApplier<'_> {
         };
         let subscription = self.subscriptions.get(group, topic).into_iter();
         let held: Vec<_> = subscription
-            .flat_map(|it| it.in_flight.unrenewed_of(client))
+            .flat_map(|subscription| subscription.in_flight.unrenewed_of(client))
             .filter(|(.., it)| {
                 [&c.received, &c.in_use].iter().any(|ids| ids.contains(&it.delivery.id))
             })
@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(outcome, Outcome::Renewed { count: 2 });
         let mut script = script.restarted();
         let unrenewed: Vec<_> =
-            script.state.unrenewed_responses(&group()).iter().map(|it| it.id).collect();
+            script.state.unrenewed_responses(&group()).iter().map(|response| response.id).collect();
         assert_eq!(unrenewed, [in_use, lost]);
         assert_eq!(script.at(start + 64_000).due(), [2]);
     }

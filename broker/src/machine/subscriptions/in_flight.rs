@@ -309,10 +309,13 @@ impl InFlight {
         let pages = move || self.due.range(..=last(until));
         let blocks = move || self.blocks.ready(until);
         let mut queues = BTreeSet::new();
-        queues.extend(pages().map(|it| it.1).chain(blocks().map(|it| it.1)));
+        queues.extend(pages().map(|page| page.1).chain(blocks().map(|block| block.1)));
         queues.into_iter().rev().flat_map(move |queue| {
-            let ready = blocks().filter(move |it| it.1 == queue).map(|it| self.message(it.1, it.2));
-            self.expand(pages().filter(move |it| it.1 == queue), Record::unordered_due).chain(ready)
+            let ready = blocks()
+                .filter(move |block| block.1 == queue)
+                .map(|block| self.message(block.1, block.2));
+            self.expand(pages().filter(move |page| page.1 == queue), Record::unordered_due)
+                .chain(ready)
         })
     }
 

@@ -86,7 +86,9 @@ impl Subscription {
 
     /// See [`Finished::version`]; 0 after a reset.
     pub(crate) fn finished_version(&self) -> u64 {
-        self.finished.filter(|it| it.reset == self.last_reset()).map_or(0, |it| it.version)
+        self.finished
+            .filter(|finished| finished.reset == self.last_reset())
+            .map_or(0, |finished| finished.version)
     }
 
     /// Everything below this offset was delivered and acknowledged, or filtered out.
@@ -142,7 +144,9 @@ impl Subscriptions {
     pub(crate) fn load(kv: &dyn Kv, level: u32, limits: Limits) -> Result<Self, store::Error> {
         let mut all = Self { limits, ..Self::default() };
         keys::subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
-        keys::handover::load(kv, |group, topic, it| all.put_finished(group, topic, it))?;
+        keys::handover::load(kv, |group, topic, finished| {
+            all.put_finished(group, topic, finished)
+        })?;
         keys::progress::load(kv, |(group, topic, queue), next| {
             all.set_next(group, topic, queue, next);
             Ok(())

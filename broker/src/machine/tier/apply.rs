@@ -271,7 +271,7 @@ impl TierApplier<'_> {
     /// For the first object and the last drop: a start checks `tier.url` against the stored state,
     /// before it replays the log.
     fn flush_if_no_objects(&mut self) {
-        if self.tier.topics.values().all(|it| it.live().is_empty()) {
+        if self.tier.topics.values().all(|topic| topic.live().is_empty()) {
             self.core.unflushed.request_flush();
         }
     }

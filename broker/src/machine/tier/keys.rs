@@ -124,7 +124,7 @@ fn decode<M: Message + Default>(key: &[u8], value: &[u8]) -> Result<M, Error> {
 
 /// The `len` bytes after the prefix.
 fn fields(key: &[u8], len: usize) -> Result<&[u8], Error> {
-    let fields = key.get(1..).filter(|it| it.len() == len);
+    let fields = key.get(1..).filter(|fields| fields.len() == len);
     fields.ok_or_else(|| corrupt(RECORD, "key has a wrong length", key))
 }
 
@@ -162,7 +162,7 @@ pub(crate) fn dropped_before(
         let mut key = fields(key, 20)?;
         let time = Timestamp(key.get_u64());
         let end = ObjectId { topic: TopicId(key.get_u32()), number: key.get_u64() };
-        found.extend(Some(Dropped { time, end }).filter(|it| is_wanted(*it)));
+        found.extend(Some(Dropped { time, end }).filter(|dropped| is_wanted(*dropped)));
         Ok(if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
     Ok(found)

@@ -72,8 +72,9 @@ impl SkippedBlocks {
     /// Whether they include these offsets of a queue.
     pub(crate) fn cover(&self, queue: u32, mut offsets: Range<u64>) -> bool {
         while !offsets.is_empty() {
-            let holds_start = |it: &&OffsetRange| {
-                it.queue_id == queue && (it.first_offset..=it.last_offset).contains(&offsets.start)
+            let holds_start = |range: &&OffsetRange| {
+                range.queue_id == queue
+                    && (range.first_offset..=range.last_offset).contains(&offsets.start)
             };
             let Some(range) = self.ranges.iter().find(holds_start) else { return false };
             offsets.start = range.last_offset.saturating_add(1);
@@ -101,7 +102,9 @@ impl ObjectRecord {
     /// Whether an operator has given up all these messages.
     pub(crate) fn has_skipped(&self, ranges: &[OffsetRange]) -> bool {
         let covers = |blocks: &SkippedBlocks| {
-            ranges.iter().all(|it| blocks.cover(it.queue_id, it.first_offset..it.last_offset + 1))
+            ranges.iter().all(|range| {
+                blocks.cover(range.queue_id, range.first_offset..range.last_offset + 1)
+            })
         };
         self.skipped || self.skipped_blocks.as_ref().is_some_and(covers)
     }

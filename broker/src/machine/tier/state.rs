@@ -35,11 +35,11 @@ impl TierState {
     }
 
     pub(crate) fn live_objects(&self) -> u64 {
-        self.topics.values().map(|it| it.next - it.first).sum()
+        self.topics.values().map(|topic| topic.next - topic.first).sum()
     }
 
     pub(crate) fn dropped_objects(&self) -> u64 {
-        self.topics.values().map(|it| it.first - it.forgotten).sum()
+        self.topics.values().map(|topic| topic.first - topic.forgotten).sum()
     }
 
     /// The number of objects that were ever dropped or replaced.
@@ -98,9 +98,9 @@ impl TierState {
         let (topic, queue, offset) = key;
         let cold = self.cold(topic);
         let number =
-            self.partition_point(topic, cold.clone(), |it| it.range(queue).end <= offset)?;
+            self.partition_point(topic, cold.clone(), |record| record.range(queue).end <= offset)?;
         let found = cold.contains(&number).then(|| self.object(topic, number)).transpose()?;
-        Ok(found.filter(|it| it.record.range(queue).contains(&offset)))
+        Ok(found.filter(|object| object.record.range(queue).contains(&offset)))
     }
 
     /// Changes nothing without tiered storage, so that the digest equals that of older releases.

@@ -80,7 +80,11 @@ impl History {
 
     /// The count in the slot that contains `time`.
     pub(crate) fn at(&self, span: Span, time: Timestamp, series: &Series) -> Count {
-        self.0.get(&span.slot(time)).and_then(|it| it.get(series)).copied().unwrap_or_default()
+        self.0
+            .get(&span.slot(time))
+            .and_then(|totals| totals.get(series))
+            .copied()
+            .unwrap_or_default()
     }
 }
 
@@ -154,7 +158,7 @@ mod tests {
         assert_eq!(script.state.digest(), digest);
         let history = &script.state.traffic.history;
         let sums = |series| {
-            let sum = |span| history.kept(span, now).filter_map(|(_, it)| it.get(series));
+            let sum = |span| history.kept(span, now).filter_map(|(_, totals)| totals.get(series));
             Span::ALL.map(|span| sum(span).map(|count| count.messages).sum::<u64>())
         };
         assert_eq!(sums(&Series::Put), [2, 48, 96, 144]);
@@ -171,6 +175,6 @@ mod tests {
             history.add(now, &series, Count::ONE, |_, _| ());
         }
         let found = [sent(0), sent(MAX_SERIES), Series::Put];
-        assert_eq!(found.map(|it| history.at(Span::Hour, now, &it).messages), [2, 0, 1]);
+        assert_eq!(found.map(|series| history.at(Span::Hour, now, &series).messages), [2, 0, 1]);
     }
 }

@@ -16,7 +16,8 @@ impl Users {
         PutUser { record, base_version }: PutUser,
     ) -> Outcome {
         let stored = self.by_name.get(&record.name);
-        let (current, freed) = stored.map_or((0, 0), |it| (it.version, it.encoded_len()));
+        let (current, freed) =
+            stored.map_or((0, 0), |stored| (stored.version, stored.encoded_len()));
         if current > base_version && stored.is_some_and(|stored| **stored != record) {
             return Outcome::Rejected(Rejection::StaleVersion { current });
         }

@@ -108,13 +108,16 @@ impl State {
         else {
             return Vec::new();
         };
-        let in_flight = self.subscriptions.get(group, topic).map_or(0, |it| it.of(queue).in_flight);
+        let in_flight = self
+            .subscriptions
+            .get(group, topic)
+            .map_or(0, |subscription| subscription.of(queue).in_flight);
         if in_flight == 0 && self.dead_letters.exclusive.is_empty() {
             return Vec::new();
         }
         let attempts = |offset| {
             let place = InFlightKey { group, topic, queue, offset };
-            let made = self.subscriptions.find(&place).map_or(0, |it| it.delivery.attempt);
+            let made = self.subscriptions.find(&place).map_or(0, |record| record.delivery.attempt);
             made.max(self.dead_letters.inherited_attempts(&place))
         };
         offsets.map(attempts).collect()
@@ -129,7 +132,9 @@ impl State {
     ) -> Vec<(QueueOffset, Delivery)> {
         let ids = self.catalog.groups.id(group).zip(self.catalog.topics.id(&queue.topic));
         let subscription = ids.and_then(|(group, topic)| self.subscriptions.get(group, topic));
-        let all = subscription.into_iter().flat_map(|it| it.in_flight.deliveries_of(queue.id));
+        let all = subscription
+            .into_iter()
+            .flat_map(|subscription| subscription.in_flight.deliveries_of(queue.id));
         all.take_while(|(_, delivery)| delivery.order.is_none()).take(limit).collect()
     }
 

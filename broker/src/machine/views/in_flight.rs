@@ -54,8 +54,9 @@ impl State {
         let mut responses = Vec::new();
         for (topic, subscription) in self.subscriptions.of_group(id) {
             let records = subscription.in_flight.unrenewed();
-            let distinct: BTreeSet<_> =
-                records.map(|it| (it.client, it.delivery.id, it.delivery.since)).collect();
+            let distinct: BTreeSet<_> = records
+                .map(|record| (record.client, record.delivery.id, record.delivery.since))
+                .collect();
             responses.extend(distinct.into_iter().map(|(client, id, since)| UnrenewedResponse {
                 group: group.clone(),
                 topic: self.catalog.topics.get(topic).name().clone(),

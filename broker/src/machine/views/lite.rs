@@ -138,7 +138,9 @@ impl State {
         }
         let ids = self.catalog.groups.id(group).zip(self.catalog.topics.id(topic));
         let subscription = ids.and_then(|(group, topic)| self.subscriptions.get(group, topic));
-        if let Some(block) = subscription.and_then(|it| it.in_flight.blocks.get(queue, BLOCK)) {
+        if let Some(block) =
+            subscription.and_then(|subscription| subscription.in_flight.blocks.get(queue, BLOCK))
+        {
             return LiteAvailability::Redelivery(block.ready_at());
         }
         let progress = self.progress(group, topic, queue).filter(|at| at.next < at.max);
@@ -213,7 +215,7 @@ impl State {
             lite: lite.clone(),
             progress: group.and_then(|group| self.progress(group, topic, queue)),
             subscribers: subscribed
-                .map(|it| it.subscribers(&lite.name).to_vec())
+                .map(|group| group.subscribers(&lite.name).to_vec())
                 .unwrap_or_default(),
         });
         stats.collect()

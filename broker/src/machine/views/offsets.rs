@@ -100,7 +100,7 @@ impl State {
         (0..).map(QueueId).zip(topic.heads()).any(|(queue, head)| {
             let reset = self.subscriptions.reset(group, id, queue);
             self.subscriptions.committed(&self.catalog, (group, id, queue))
-                > reset.map_or(head.min, |it| it.to.max(head.min))
+                > reset.map_or(head.min, |reset| reset.to.max(head.min))
         })
     }
 

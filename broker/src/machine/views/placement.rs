@@ -113,9 +113,10 @@ impl State {
     ) -> Vec<HandoverBacklog> {
         let Some(progress) = self.progress(group, topic, queue) else { return Vec::new() };
         let last_change =
-            history.epochs.last().map(|it| it.first_offset(queue)).unwrap_or_default();
-        let deliveries =
-            self.subscription(group, topic).map(|it| it.in_flight.deliveries_of(queue));
+            history.epochs.last().map(|epoch| epoch.first_offset(queue)).unwrap_or_default();
+        let deliveries = self
+            .subscription(group, topic)
+            .map(|subscription| subscription.in_flight.deliveries_of(queue));
         let deliveries = deliveries.into_iter().flatten();
         let mut unacknowledged: Vec<_> =
             deliveries.take_while(|(at, _)| *at < last_change).take(MAX_LISTED + 1).collect();

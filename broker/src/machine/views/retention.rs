@@ -189,7 +189,8 @@ impl State {
         let mut pages = BTreeMap::new();
         let mut oldest = BTreeSet::new();
         // Read only the oldest lite topics, and stop at the age of the first one that is left out.
-        let mut lite: Vec<_> = known.lite().iter().map(|(queue, it)| (it.first, queue)).collect();
+        let mut lite: Vec<_> =
+            known.lite().iter().map(|(queue, lite)| (lite.first, queue)).collect();
         let until = (lite.len() > LITE_TOPICS).then(|| lite.select_nth_unstable(LITE_TOPICS).1.0);
         let lite = lite.into_iter().take(LITE_TOPICS).map(|(_, queue)| queue);
         for queue in (0..known.readable()).map(QueueId).chain(lite) {
@@ -203,7 +204,9 @@ impl State {
         let mut to = BTreeMap::new();
         for _ in 0..most {
             let is_due = |visible| gone < excess && until.is_none_or(|until| visible <= until);
-            let Some((_, queue)) = oldest.pop_first().filter(|it| is_due(it.0)) else { break };
+            let Some((_, queue)) = oldest.pop_first().filter(|oldest| is_due(oldest.0)) else {
+                break;
+            };
             let page = pages.get_mut(&queue).expect("it has an oldest message");
             let entry = page.pop_front().expect("it has an oldest message");
             gone += u64::from(entry.len);

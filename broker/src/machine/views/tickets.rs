@@ -172,7 +172,7 @@ mod tests {
         assert_eq!(topics_of(&script, later), ["later"]);
         script.execute(delete("first"));
         assert!(topics_of(&script, first).is_empty());
-        assert!([first, later].iter().all(|it| !script.state.is_ambiguous_ticket(*it)));
+        assert!([first, later].iter().all(|ticket| !script.state.is_ambiguous_ticket(*ticket)));
 
         script.execute(Command::EndHistory(EndHistory::default()));
         let restored = create(script.at(1_800_000_000_000), "restored");

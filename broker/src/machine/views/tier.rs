@@ -22,7 +22,8 @@ impl State {
 
     /// The size of a topic's messages, with its copies.
     pub(crate) fn stored_bytes(&self, topic: &Topic) -> u64 {
-        self.retained_of(topic).bytes + self.tiered_topic(topic).map_or(0, |it| it.offloaded_bytes)
+        self.retained_of(topic).bytes
+            + self.tiered_topic(topic).map_or(0, |tiered| tiered.offloaded_bytes)
     }
 
     /// `Some` if the queue retains the message, and only an object holds it.
@@ -110,7 +111,7 @@ impl State {
     ) -> Result<QueueOffset, store::Error> {
         let cold = self.tier.cold(topic);
         let searched = cold.start..cold.end.min(cold.start.saturating_add(most));
-        match self.tier.partition_point(topic, searched, |it| it.last_time < since.0)? {
+        match self.tier.partition_point(topic, searched, |record| record.last_time < since.0)? {
             end if end == cold.start => Ok(QueueOffset(0)),
             end => Ok(self.tier.object(topic, end - 1)?.record.range(queue).end),
         }
@@ -136,7 +137,7 @@ impl State {
 
             let Some(left) = bytes.checked_sub(counted.into()) else { break };
             bytes = left;
-            ends = record.ranges().map(|(queue, it)| (queue, it.end)).collect();
+            ends = record.ranges().map(|(queue, offsets)| (queue, offsets.end)).collect();
         }
         ends.retain(|(queue, end)| self.catalog.topics.get(topic).any_head(*queue).min < *end);
         Ok(ends)

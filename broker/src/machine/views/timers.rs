@@ -123,7 +123,7 @@ impl State {
                 return ControlFlow::Break(());
             }
             left -= 1;
-            if timer.topic == wanted && hash.is_none_or(|it| timer.key_hashes.contains(&it)) {
+            if timer.topic == wanted && hash.is_none_or(|hash| timer.key_hashes.contains(&hash)) {
                 let timers::keys::timer::Timer { queue, position, len, sent, .. } = timer;
                 page.timers.push(PendingTimer { timer: id, queue, position, len, sent });
             }

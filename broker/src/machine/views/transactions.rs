@@ -146,7 +146,8 @@ impl State {
             .topics
             .id(&sender.topic)
             .and_then(|id| self.transactions.checks().get(&id)?.get(&sender.client));
-        let due = checks.into_iter().flat_map(|it| it.range(..=(now, u64::MAX))).take(limit);
+        let due =
+            checks.into_iter().flat_map(|checks| checks.range(..=(now, u64::MAX))).take(limit);
         due.filter_map(|(_, number)| self.transaction(*number)).collect()
     }
 
@@ -154,7 +155,7 @@ impl State {
     pub(crate) fn transaction_senders(&self, topic: &Topic) -> Vec<ClientId> {
         let senders =
             self.catalog.topics.id(topic).and_then(|id| self.transactions.checks().get(&id));
-        senders.into_iter().flat_map(|it| it.keys().cloned()).collect()
+        senders.into_iter().flat_map(|senders| senders.keys().cloned()).collect()
     }
 
     fn to_transaction(&self, number: u64, half: &Half) -> Transaction {

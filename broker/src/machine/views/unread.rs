@@ -45,7 +45,8 @@ impl State {
             for group in groups {
                 let next = self.subscriptions.next(group, id, queue).max(held.start);
                 let subscription = self.subscriptions.get(group, id);
-                let in_flight = subscription.map_or(0, |it| it.in_flight.count_below(queue, end));
+                let in_flight = subscription
+                    .map_or(0, |subscription| subscription.in_flight.count_below(queue, end));
                 let name = self.catalog.groups.name(group);
                 let set_aside = self.set_aside_below(name, topic, queue, end.min(next));
                 let count = end.0.saturating_sub(next.0) + in_flight as u64 + set_aside;

@@ -42,7 +42,7 @@ impl Restore {
 
     fn settings(&self) -> anyhow::Result<EffectiveConfig> {
         let data_dir =
-            self.data_dir.as_ref().map(|it| it.to_str().context("--data-dir is not UTF-8"));
+            self.data_dir.as_ref().map(|path| path.to_str().context("--data-dir is not UTF-8"));
         let mut args = settings::Args {
             data_dir: data_dir.transpose()?.map(str::to_owned),
             broker_name: self.broker_name.as_ref().map(ToString::to_string),
@@ -98,7 +98,7 @@ impl Restore {
         if own.node_id == 0 {
             raft.listen = [&own.raft_advertise, &own.raft_listen]
                 .into_iter()
-                .find(|it| !it.is_empty())
+                .find(|address| !address.is_empty())
                 .cloned();
             raft.node_id = raft::founder_id(&raft).unwrap_or(raft.node_id);
         }
@@ -111,7 +111,7 @@ fn has_state(data_dir: &DataDir) -> bool {
     let mut files = data_dir.state().read_dir().into_iter().flatten().flatten();
     let frontier = || Frontier::load(&Rocks::open_read_only(&RocksConfig::new(data_dir.state()))?);
     files.any(|file| file.file_name() != LOST_FOUND)
-        && !frontier().is_ok_and(|it| it.applied.is_none())
+        && !frontier().is_ok_and(|frontier| frontier.applied.is_none())
 }
 
 fn print(note: Note) {

@@ -29,12 +29,13 @@ pub(super) fn lost_messages(
     let mut offsets = BTreeMap::<_, BTreeSet<u64>>::new();
     let mut lines = Vec::new();
     for (base, _) in state.live_segments() {
-        let is_affected = first_after(base).is_some_and(|it| it.start < base + state.segment());
+        let is_affected =
+            first_after(base).is_some_and(|range| range.start < base + state.segment());
         let mut cursor = if is_affected { ReferenceCursor::BEGIN } else { ReferenceCursor::Done };
         while cursor != ReferenceCursor::Done {
             let (mut found, next) = state.references_in(base, cursor, SCAN_BATCH)?;
-            found.retain(|it| {
-                first_after(it.position).is_some_and(|range| range.start <= it.position)
+            found.retain(|finding| {
+                first_after(finding.position).is_some_and(|range| range.start <= finding.position)
             });
             for message in found {
                 match message.reference {
@@ -63,8 +64,9 @@ pub(super) fn lost_messages(
         }
     }
     for ((topic, queue), offsets) in offsets {
-        let lite = state.topic(&topic).and_then(|it| it.lite().get(queue));
-        let place = lite.map_or(format!("queue {queue}"), |it| format!("lite topic {}", it.name));
+        let lite = state.topic(&topic).and_then(|topic| topic.lite().get(queue));
+        let place =
+            lite.map_or(format!("queue {queue}"), |lite| format!("lite topic {}", lite.name));
         for run in Vec::from_iter(offsets).chunk_by(|a, b| a + 1 == *b) {
             let first = run[0];
             let last = run[run.len() - 1];

@@ -100,8 +100,9 @@ impl Plan {
 }
 
 fn describe(topic: &RebuiltTopic) -> String {
-    let records = || topic.objects.iter().map(|it| &it.record);
-    let messages: u64 = records().filter(|it| !it.skipped).map(ObjectRecord::messages).sum();
+    let records = || topic.objects.iter().map(|object| &object.record);
+    let messages: u64 =
+        records().filter(|record| !record.skipped).map(ObjectRecord::messages).sum();
     let first = &topic.objects[0].record;
     let last = records().next_back().unwrap_or(first);
     format!(

@@ -39,7 +39,8 @@ pub(crate) struct Operator {
 impl Operator {
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        if let Some(Ok(token)) = self.secret.as_ref().map(|it| it.token(wall_now()).parse()) {
+        if let Some(Ok(token)) = self.secret.as_ref().map(|secret| secret.token(wall_now()).parse())
+        {
             request.metadata_mut().insert(TOKEN_HEADER, token);
         }
         request
@@ -58,7 +59,8 @@ pub(crate) async fn run(broker: Arc<Broker>, directory: Arc<RemoteDirectory>, op
     let mut suspected = Vec::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let history = broker.view().read(|state| state.queues.history().map(|it| it.began));
+        let history =
+            broker.view().read(|state| state.queues.history().map(|history| history.began));
         let Some(began) = history.filter(|_| broker.replica.leading().is_ok()) else { continue };
         let Some(began) = began else {
             let begun = broker
@@ -101,10 +103,13 @@ async fn reconcile(
     let configs = admin.list_queue_configs(request).await?.into_inner();
     // A broker group that is not listed may be unreachable.
     let mut result = check(topics.error).and(check(configs.error));
-    let versions = configs.queues.iter().map(|it| ((&*it.topic, &*it.broker_name), it.version));
+    let versions = configs
+        .queues
+        .iter()
+        .map(|queues| ((&*queues.topic, &*queues.broker_name), queues.version));
     let versions = versions.collect();
     let old = topics.topics.iter().filter(|topic| result.is_ok() && topic.version < began.0);
-    let due = old.filter_map(|it| undelete(it, broker.name().as_str(), &versions));
+    let due = old.filter_map(|route| undelete(route, broker.name().as_str(), &versions));
     let before = std::mem::replace(suspected, due.collect());
     let confirmed: Vec<_> = suspected.iter().filter(|update| before.contains(update)).collect();
     for updates in confirmed.chunks(PARALLEL_UPDATES) {

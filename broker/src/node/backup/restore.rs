@@ -81,7 +81,8 @@ impl RestoreJob {
         let Downloaded { manifest, damage, lost, .. } =
             runtime.block_on(self.download(&url, &staged.dir(), progress))?;
         damage.into_iter().map(Note::Warning).for_each(progress.print);
-        let restored = staged.assemble(manifest, &commands(&lost), &mut |it| progress.step(it))?;
+        let restored =
+            staged.assemble(manifest, &commands(&lost), &mut |step| progress.step(step))?;
         self.replay(restored, &lost, progress).context("replay the log")
     }
 
@@ -102,7 +103,8 @@ impl RestoreJob {
         let manifest =
             stage_commands(staged, &contents, &mut self.machine(contents.segment_size)?)?;
         self.data_dir.remove_state().context("clear the state")?;
-        let restored = staged.assemble(manifest, &commands(&[]), &mut |it| progress.step(it))?;
+        let restored =
+            staged.assemble(manifest, &commands(&[]), &mut |step| progress.step(step))?;
         let restored = self.replay(restored, &[], progress).context("replay the log")?;
         let objects = self.machine(contents.segment_size)?.state().read().tier.live_objects();
         ensure!(
@@ -135,7 +137,8 @@ impl RestoreJob {
             let log = manifest.segments.len() as u64 * manifest.segment_size;
             space::check(&self.data_dir, &manifest, state, log).map_err(anyhow::Error::msg)?;
         }
-        let restored = staged.assemble_from(dir, &commands(&[]), &mut |it| progress.step(it))?;
+        let restored =
+            staged.assemble_from(dir, &commands(&[]), &mut |step| progress.step(step))?;
         let restored = self.replay(restored, &[], progress).context("replay the log")?;
         Rocks::verify(&self.data_dir.state()).context("its state is corrupt")?;
         Ok(restored)
@@ -228,7 +231,7 @@ impl DownloadTarget for Target<'_> {
 
     /// Many snapshots share these two. RocksDB gets its options from the broker, not from the file.
     fn substitute(&self, snapshot: &Manifest, file: &File) -> Option<Vec<u8>> {
-        let manifest = snapshot.state.iter().find(|it| it.name.starts_with("MANIFEST-"))?;
+        let manifest = snapshot.state.iter().find(|file| file.name.starts_with("MANIFEST-"))?;
         match file.name.as_str() {
             "CURRENT" => Some(format!("{}\n", manifest.name).into()),
             name => name.starts_with("OPTIONS-").then(Vec::new),
@@ -243,8 +246,8 @@ impl DownloadTarget for Target<'_> {
             fs::create_dir_all(&path)?;
             data_dir::empty(&path)?;
             let mut files = snapshot.state.iter();
-            files.try_for_each(|it| {
-                fs::hard_link(from.join(layout::state_name(it)), path.join(&it.name))
+            files.try_for_each(|file| {
+                fs::hard_link(from.join(layout::state_name(file)), path.join(&file.name))
             })
         };
         link().map_err(|cause| Error::File { path: path.clone(), cause })?;

@@ -43,7 +43,8 @@ pub(super) fn check(
 pub(super) fn eviction_warning(data_dir: &DataDir, Config { log, .. }: &Config) -> Option<String> {
     let settings =
         DiskSettings { high: log.disk_high, full: log.disk_full, reserve: log.disk_reserve.0 };
-    let space = space_at(&data_dir.log()).filter(|it| Disk::new(settings).excess_of(*it) > 0)?;
+    let space =
+        space_at(&data_dir.log()).filter(|space| Disk::new(settings).excess_of(*space) > 0)?;
     Some(format!(
         "the disk is {} % full, so the oldest messages are evicted at the start; enlarge it, or \
          set log.disk_high=100",

@@ -119,7 +119,8 @@ async fn require_no_backup(url: &StoreUrl, raft: &raft::Config, data_dir: &Path)
     let backups = raftmq_backup::list(&Store::open(url)?, name).await.with_context(|| {
         format!("{name} has no data, and does not start until backup.url shows that it has no backup either")
     })?;
-    let found = backups.iter().filter(|it| it.generations() > 0 || it.damage().is_some());
+    let found =
+        backups.iter().filter(|backup| backup.generations() > 0 || backup.damage().is_some());
     let found: Vec<String> = found.map(ToString::to_string).collect();
     if found.is_empty() {
         return Ok(());

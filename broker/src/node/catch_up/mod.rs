@@ -161,7 +161,7 @@ impl Task {
         let broker = Arc::clone(&self.broker);
         let mut all = Vec::new();
         for (name, newer) in &theirs.topics {
-            let Some(topic) = name.parse().ok().filter(|it| !queues::is_internal(it)) else {
+            let Some(topic) = name.parse().ok().filter(|topic| !queues::is_internal(topic)) else {
                 continue;
             };
             let known = own.topics.get(name);
@@ -184,7 +184,8 @@ impl Task {
     /// Leaves out a shorter retention or lite expiration that was set before this broker group was
     /// restored. It may be the mistake that the restore undoes.
     fn keep_restored_messages(&mut self, topic: &Topic, own: &StoredTopic, parts: &mut SpecParts) {
-        let history = self.broker.view().read(|state| state.queues.history().map(|it| it.began));
+        let history =
+            self.broker.view().read(|state| state.queues.history().map(|history| history.began));
         let Some(began) = history else { return };
         let is_older = |version: u64| began.is_none_or(|began| version < began.0);
         let settings = self.broker.replica.tunables().retention;
@@ -198,8 +199,12 @@ impl Task {
             is_older(new.version)
                 && (time(new.ms) < time(kept.ms) || limit(new.bytes) < limit(kept.bytes))
         });
-        let kept = own.attributes.as_ref().map_or(u64::MAX, |it| expiration(&it.values));
-        let is_shorter = parts.attributes.as_ref().is_some_and(|it| expiration(&it.values) < kept);
+        let kept =
+            own.attributes.as_ref().map_or(u64::MAX, |attributes| expiration(&attributes.values));
+        let is_shorter = parts
+            .attributes
+            .as_ref()
+            .is_some_and(|attributes| expiration(&attributes.values) < kept);
         let attributes = parts.attributes.take_if(|new| is_shorter && is_older(new.version));
         if (retention.is_some() || attributes.is_some()) && self.reported.insert(topic.clone()) {
             warn!(%topic, "other broker groups have a shorter retention; set the right one with mqadmin updateTopic");

@@ -55,8 +55,9 @@ pub(super) async fn run(broker: Arc<Broker>) {
         tokio::time::sleep(POLL_INTERVAL).await;
         let holds = holds(broker.view());
         let mut releases = Vec::new();
-        renewed
-            .retain(|topic, (record, _)| holds.get(topic).is_some_and(|it| it.record == *record));
+        renewed.retain(|topic, (record, _)| {
+            holds.get(topic).is_some_and(|hold| hold.record == *record)
+        });
         for (topic, hold) in holds {
             let (record, since) = renewed
                 .entry(topic.clone())

@@ -255,13 +255,14 @@ impl Registrar {
     /// An address has only one id, so a slave at a shared address would displace the master.
     fn may_register_as_slave(&self, status: &raft::Status) -> bool {
         let own = &self.own_address;
-        let mut others = status.members.iter().filter(|it| it.node_id != status.node_id);
-        let is_shared = others.any(|it| it.client_addr == *own || it.client_addrs.contains(own))
+        let mut others = status.members.iter().filter(|member| member.node_id != status.node_id);
+        let is_shared = others
+            .any(|member| member.client_addr == *own || member.client_addrs.contains(own))
             || self
                 .config()
                 .remoting
                 .group_address()
-                .is_some_and(|all| all.split(',').any(|it| it.trim() == own));
+                .is_some_and(|all| all.split(',').any(|address| address.trim() == own));
         let is_member = status.group_id.is_some() && !status.waits_to_be_added;
         is_member && self.broker.replica.is_active() && !is_shared
     }

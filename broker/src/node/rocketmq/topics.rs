@@ -134,7 +134,7 @@ mod tests {
             (Some(Stage::RolledBackHeld), Presence::Listed, Some((4, 4))),
         ] {
             assert_eq!(
-                routed(held, stage, old).map(|it| (it.read, it.perm)),
+                routed(held, stage, old).map(|queues| (queues.read, queues.perm)),
                 expected,
                 "{stage:?}"
             );

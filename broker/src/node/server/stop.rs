@@ -64,7 +64,10 @@ impl Server {
         let forward_until = tokio::time::Instant::now() + forward_for;
         sleep(forward_for.min(MIN_FORWARDING)).await;
         let mut requested = endpoints.handover.requested.subscribe();
-        let is_handover = timeout_at(forward_until, requested.wait_for(|it| *it)).await.is_ok();
+        let is_handover =
+            timeout_at(forward_until, requested.wait_for(|is_requested| *is_requested))
+                .await
+                .is_ok();
         if is_forwarding && !is_handover {
             let is_in_use = || classic_connections(&gateway) > 0;
             await_route_refresh(&broker, &self.last_led, self.shutdown.route_refresh, is_in_use)
@@ -128,7 +131,9 @@ async fn await_route_refresh(
 ) {
     let remaining = last_led.borrow().map(|at| route_refresh.saturating_sub(at.elapsed()));
     let has_quorum = || !broker.replica.group.health().borrow().quorum_lost;
-    let Some(remaining) = remaining.filter(|it| !it.is_zero() && is_in_use()) else { return };
+    let Some(remaining) = remaining.filter(|remaining| !remaining.is_zero() && is_in_use()) else {
+        return;
+    };
     info!(?remaining, "forwarding until classic clients have refreshed their routes");
     let deadline = Instant::now() + remaining;
     while is_in_use() && has_quorum() && Instant::now() < deadline {

@@ -83,7 +83,9 @@ impl View {
     /// Whether a shortage of space offloads the topic's messages instead of evicting them.
     pub(crate) fn is_tiered(&self, topic: &Topic, retention_ms: Option<u64>) -> bool {
         self.uploads(topic, retention_ms)
-            || self.read(|state| state.tiered_topic(topic).is_some_and(|it| !it.live().is_empty()))
+            || self.read(|state| {
+                state.tiered_topic(topic).is_some_and(|tiered| !tiered.live().is_empty())
+            })
     }
 
     /// Whether objects are recorded that this replica's settings do not reach.
@@ -101,8 +103,9 @@ impl View {
             return problem.unwrap_or_default();
         };
         let status = tier.metrics.status();
-        let problem =
-            [Activity::Check, Activity::Probe].iter().find_map(|it| status.problems.get(it));
+        let problem = [Activity::Check, Activity::Probe]
+            .iter()
+            .find_map(|activity| status.problems.get(activity));
         problem.cloned().unwrap_or_default()
     }
 
@@ -182,10 +185,14 @@ impl View {
         offset: QueueOffset,
         block: &mut Option<Arc<Block>>,
     ) -> Result<Option<Bytes>, Error> {
-        if block.as_ref().is_none_or(|it| it.queue != queue || it.from(offset).is_empty()) {
+        if block.as_ref().is_none_or(|block| block.queue != queue || block.from(offset).is_empty())
+        {
             *block = self.cached_block(topic, queue, offset)?;
         }
-        Ok(block.as_ref().map(|it| it.from(offset)[0].1.clone()).filter(|bytes| !bytes.is_empty()))
+        Ok(block
+            .as_ref()
+            .map(|block| block.from(offset)[0].1.clone())
+            .filter(|bytes| !bytes.is_empty()))
     }
 
     /// Up to `most` entries at the end of a range, from at most one block; none if they have expired.
@@ -197,8 +204,9 @@ impl View {
         most: u64,
     ) -> Result<Vec<QueueEntry>, Error> {
         let state = self.state.read();
-        let known =
-            state.topic(topic).and_then(|it| Some((it.offsets(queue)?, it.local_start(queue))));
+        let known = state
+            .topic(topic)
+            .and_then(|topic| Some((topic.offsets(queue)?, topic.local_start(queue))));
         let Some((held, local)) = known.filter(|_| !range.is_empty()) else {
             return Ok(Vec::new());
         };
@@ -241,7 +249,7 @@ impl View {
             let cold = state.tier.cold(id);
             let start = known.offsets(queue).unwrap_or_default().start;
             let number =
-                state.tier.partition_point(id, cold.clone(), |it| it.last_time < time.0)?;
+                state.tier.partition_point(id, cold.clone(), |record| record.last_time < time.0)?;
             let is_cold = cold.contains(&number) && known.is_offloaded(queue, start);
             is_cold.then(|| state.tier.object(id, number).map(|object| (object, start))).transpose()
         });

@@ -287,7 +287,8 @@ impl Kv for Rocks {
     fn verify_checkpoint(&self, dir: &Path) -> Result<(), Error> {
         let Err(error) = Self::verify(dir) else { return Ok(()) };
         let Error::Store { source, .. } = &error else { return Err(error) };
-        let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+        let inode =
+            |path: &Path| path.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()));
         let is_shared = plain_files(dir)?.iter().any(|file| {
             source.as_ref().contains(&*name(file))
                 && inode(file) == inode(&self.config.path.join(&*name(file)))

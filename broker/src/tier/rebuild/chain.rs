@@ -41,12 +41,17 @@ struct QueueSpan {
 
 /// `summaries` are those of one topic, and not empty.
 pub(super) fn build(summaries: &[Summary]) -> Chain<'_> {
-    let latest = summaries.iter().max_by_key(|it| (it.rank, it.name.id.number)).expect("not empty");
+    let latest = summaries
+        .iter()
+        .max_by_key(|summary| (summary.rank, summary.name.id.number))
+        .expect("not empty");
     let mut by_number: BTreeMap<u64, Vec<&Summary>> = BTreeMap::new();
-    for summary in summaries.iter().filter(|it| it.name.id.number <= latest.name.id.number) {
+    for summary in
+        summaries.iter().filter(|summary| summary.name.id.number <= latest.name.id.number)
+    {
         by_number.entry(summary.name.id.number).or_default().push(summary);
     }
-    let queues = summaries.iter().map(|it| it.offsets.len()).max().unwrap_or(0);
+    let queues = summaries.iter().map(|summary| summary.offsets.len()).max().unwrap_or(0);
     let mut damage = Vec::new();
     let mut chain: Option<Links<'_>> = None;
     for candidates in by_number.into_values() {
@@ -68,7 +73,7 @@ pub(super) fn build(summaries: &[Summary]) -> Chain<'_> {
     let links = chain.expect("the first number begins one");
     let first = links.first;
     let objects = links.finish();
-    for record in objects.iter().map(|it| &it.record).filter(|it| it.skipped) {
+    for record in objects.iter().map(|object| &object.record).filter(|record| record.skipped) {
         for (queue, range) in record.ranges().filter(|(_, range)| !range.is_empty()) {
             let last = range.end.0 - 1;
             let topic = &first.topic;
@@ -83,15 +88,15 @@ pub(super) fn build(summaries: &[Summary]) -> Chain<'_> {
 
 /// Prefers a later directory, then no gap, then more messages.
 fn choose<'a>(links: Option<&Links<'_>>, candidates: Vec<&'a Summary>) -> Option<&'a Summary> {
-    let steps = |it: &Summary| links.map(|links| links.steps(it)).unwrap_or_default();
+    let steps = |summary: &Summary| links.map(|links| links.steps(summary)).unwrap_or_default();
     // A predecessor's object may be from after the restore point.
-    let may_follow = |it: &&Summary| {
-        links.is_none_or(|links| links.last.rank <= it.rank)
-            || steps(it).iter().all(|(end, start)| end == start)
+    let may_follow = |summary: &&Summary| {
+        links.is_none_or(|links| links.last.rank <= summary.rank)
+            || steps(summary).iter().all(|(end, start)| end == start)
     };
-    candidates.into_iter().filter(may_follow).max_by_key(|it| {
-        let is_gapless = steps(it).iter().all(|(end, start)| start <= end);
-        (it.rank, is_gapless, it.record.last_time, it.record.size)
+    candidates.into_iter().filter(may_follow).max_by_key(|summary| {
+        let is_gapless = steps(summary).iter().all(|(end, start)| start <= end);
+        (summary.rank, is_gapless, summary.record.last_time, summary.record.size)
     })
 }
 
@@ -109,7 +114,7 @@ impl<'a> Links<'a> {
         if hole > MAX_HOLE {
             return false;
         }
-        let time = self.records.last().map_or(0, |it| it.last_time);
+        let time = self.records.last().map_or(0, |record| record.last_time);
         self.records.extend((0..hole).map(|_| stand_in(next, time, self.queues.len())));
         let Some(filled) = self.fill_gaps(next) else {
             self.records.truncate(len);
@@ -120,7 +125,9 @@ impl<'a> Links<'a> {
         }
         let mut counts = vec![0; self.queues.len()];
         let after = self.records.len() + 1;
-        for (queue, offsets) in next.offsets.iter().enumerate().filter(|(_, it)| !it.is_empty()) {
+        for (queue, offsets) in
+            next.offsets.iter().enumerate().filter(|(_, offsets)| !offsets.is_empty())
+        {
             let empty = QueueSpan { start: offsets.start, end: offsets.start, after };
             let span = self.queues[queue].get_or_insert(empty);
             let count = offsets.end.saturating_sub(span.end.max(offsets.start));
@@ -146,7 +153,7 @@ impl<'a> Links<'a> {
             let Some(span) = span else { continue };
             let mut gap = offsets.start.saturating_sub(span.end);
             let mut stand_ins =
-                (span.after..self.records.len()).filter(|it| self.records[*it].skipped);
+                (span.after..self.records.len()).filter(|index| self.records[*index].skipped);
             while gap > 0 {
                 let position = stand_ins.next()?;
                 let record: &mut ObjectRecord =
@@ -161,7 +168,7 @@ impl<'a> Links<'a> {
 
     fn finish(self) -> Vec<Object> {
         let mut starts: Vec<u64> =
-            self.queues.iter().map(|it| it.map_or(0, |it| it.start)).collect();
+            self.queues.iter().map(|queue| queue.map_or(0, |offsets| offsets.start)).collect();
         let first = self.first.name.id;
         let mut objects = Vec::new();
         for (number, record) in (first.number..).zip(self.records) {
@@ -196,7 +203,7 @@ mod tests {
 
     fn summary(rank: usize, number: u64, term: u64, offsets: [Range<u64>; 2]) -> Summary {
         let name = ObjectName::parse(&format!("{rank:016x}/7-{number}-{term}-1.tier")).unwrap();
-        let last_time = offsets.iter().map(|it| it.end).sum();
+        let last_time = offsets.iter().map(|offsets| offsets.end).sum();
         let record = ObjectRecord { term, last_time, ..ObjectRecord::default() };
         let topic = "t".parse().unwrap();
         Summary { name, rank, topic, record, offsets: offsets.into(), positions: Vec::new() }
@@ -206,7 +213,8 @@ mod tests {
     fn chained(summaries: &[Summary]) -> Vec<String> {
         let Chain { objects, damage, .. } = build(summaries);
         let describe = |Object { id, record }: &Object| {
-            let ranges = record.ranges().map(|(_, it)| format!("{}..{}", it.start, it.end));
+            let ranges =
+                record.ranges().map(|(_, offsets)| format!("{}..{}", offsets.start, offsets.end));
             format!("{}/{}: {}", id.number, record.term, Vec::from_iter(ranges).join(" "))
         };
         objects.iter().map(describe).chain(damage).collect()

@@ -80,21 +80,25 @@ pub(crate) async fn list(store: &Store) -> Result<Vec<History>, Error> {
         owners.insert(directory, owner);
         with_objects.extend(has_objects.then_some(directory));
     }
-    let adopted: Vec<u64> =
-        owners.values().flatten().filter(|it| it.adopted).flat_map(Owner::inherited).collect();
+    let adopted: Vec<u64> = owners
+        .values()
+        .flatten()
+        .filter(|owner| owner.adopted)
+        .flat_map(Owner::inherited)
+        .collect();
     let mut histories = Vec::new();
-    for (directory, owner) in owners.iter().filter(|(it, _)| !adopted.contains(it)) {
+    for (directory, owner) in owners.iter().filter(|(directory, _)| !adopted.contains(directory)) {
         let mut directories: Vec<_> = owner.iter().flat_map(Owner::inherited).collect();
-        let has_adopted = owner.as_ref().is_some_and(|it| it.adopted)
-            && directories.iter().any(|it| with_objects.contains(it));
+        let has_adopted = owner.as_ref().is_some_and(|owner| owner.adopted)
+            && directories.iter().any(|directory| with_objects.contains(directory));
         if has_adopted || with_objects.contains(directory) {
             directories.push(*directory);
-            let last_seen = owner.as_ref().map(|it| Timestamp(it.time_ms));
-            let dropped = owner.as_ref().map(|it| it.dropped.clone()).unwrap_or_default();
+            let last_seen = owner.as_ref().map(|owner| Timestamp(owner.time_ms));
+            let dropped = owner.as_ref().map(|owner| owner.dropped.clone()).unwrap_or_default();
             histories.push(History { directories, last_seen, dropped });
         }
     }
-    histories.sort_by_key(|it| it.last_seen);
+    histories.sort_by_key(|history| history.last_seen);
     Ok(histories)
 }
 
@@ -104,7 +108,7 @@ pub(crate) async fn choose(store: &Store, name: Option<&str>) -> Result<History,
     let mut histories = list(store).await?;
     let url = store.url("");
     let all = describe(&histories);
-    histories.retain(|it| name.is_none_or(|name| name == directory_name(it.own())));
+    histories.retain(|history| name.is_none_or(|name| name == directory_name(history.own())));
     match histories.len() {
         1 => Ok(histories.remove(0)),
         0 if all.is_empty() => Err(Error::Refused(format!("there is no tiered object at {url}"))),

@@ -93,7 +93,7 @@ fn current_topics(by_id: BTreeMap<TopicId, Vec<Summary>>) -> Vec<Vec<Summary>> {
     let mut by_name = BTreeMap::new();
     for (id, mut summaries) in by_id {
         let Some(Summary { topic, rank, .. }) = summaries.last().cloned() else { continue };
-        summaries.retain(|it| it.topic == topic);
+        summaries.retain(|summary| summary.topic == topic);
         if by_name.get(&topic).is_none_or(|(earlier, _, _)| *earlier <= rank) {
             by_name.insert(topic, (rank, id, summaries));
         }

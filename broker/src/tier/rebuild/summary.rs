@@ -85,8 +85,8 @@ impl Summary {
             let header = position..position + MESSAGE_HEADER as u64;
             match store.get_range(&self.name.to_string(), header).await {
                 Ok(header) => {
-                    first =
-                        first.min(header.last_chunk().map_or(first, |it| u64::from_be_bytes(*it)));
+                    first = first
+                        .min(header.last_chunk().map_or(first, |bytes| u64::from_be_bytes(*bytes)));
                 }
                 Err(error) if error.is_damage() => {}
                 Err(error) => return Err(error),

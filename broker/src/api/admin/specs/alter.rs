@@ -77,7 +77,9 @@ fn group_command(parts: SpecParts) -> Result<PutSpec, Error> {
         group: parts.group.parse()?,
         is_copy: parts.is_copy,
         config: None,
-        enabled: parts.switch.map(|it| Versioned { version: it.version, value: it.enabled }),
+        enabled: parts
+            .switch
+            .map(|switch| Versioned { version: switch.version, value: switch.enabled }),
         options: None,
         attributes: None,
     };

@@ -107,14 +107,15 @@ fn add_group(listing: &mut SpecListing, state: &State, group: &ConsumerGroup) {
     listing.groups.push(config);
 
     let defaults = (floor > 0).then(|| StoredGroup::new(group.as_str()));
-    let options = catalog.options_of_group(group).or(defaults.as_ref().map(|it| &it.options));
+    let options =
+        catalog.options_of_group(group).or(defaults.as_ref().map(|defaults| &defaults.options));
     if let Some(mut options) = options.cloned() {
         options.version = options.version.max(floor);
         listing.options.push(options);
     }
     let attributes =
         catalog.lite_group(group).map(|known| lite::to_wire(known.record(group.clone())));
-    if let Some(mut attributes) = attributes.or(defaults.map(|it| it.attributes)) {
+    if let Some(mut attributes) = attributes.or(defaults.map(|defaults| defaults.attributes)) {
         attributes.version = attributes.version.max(floor);
         listing.attributes.push(attributes);
     }

@@ -154,7 +154,8 @@ impl Generator<'_> {
     }
 
     pub(super) fn offset(&mut self, topic: &Topic, queue: QueueId) -> QueueOffset {
-        let held = self.state.topic(topic).and_then(|it| it.offsets(queue)).unwrap_or_default();
+        let held =
+            self.state.topic(topic).and_then(|topic| topic.offsets(queue)).unwrap_or_default();
         let usual = self.random.random_range(held.start.0..=held.end.0);
         QueueOffset(self.u64(usual))
     }
@@ -247,14 +248,14 @@ impl Generator<'_> {
         let retries = proto::remoting::retry_topic(&group);
         let state = self.state;
         let responses = state.groups().flat_map(|(group, _)| state.unrenewed_responses(group));
-        if let Some(it) = self.any(responses)
+        if let Some(response) = self.any(responses)
             && self.one_in(2)
         {
-            let received = [self.one_of([0, it.id])].into();
-            let group = it.group;
-            let topic = it.topic;
-            let client = it.client;
-            let in_use = [it.id].into();
+            let received = [self.one_of([0, response.id])].into();
+            let group = response.group;
+            let topic = response.topic;
+            let client = response.client;
+            let in_use = [response.id].into();
             return Command::ConfirmDeliveries(ConfirmDeliveries {
                 group,
                 topic,
@@ -272,8 +273,11 @@ impl Generator<'_> {
             return Command::AppendManyKeys(AppendManyKeys(Append { topic, queue, messages }));
         }
         let from = QueueOffset(self.u64(self.state.next_offset(&group, &retries, QueueId(0)).0));
-        let retries =
-            self.list(|it| MovedRetry { topic: topic.clone(), queue, attempts: it.u32(2) });
+        let retries = self.list(|generator| MovedRetry {
+            topic: topic.clone(),
+            queue,
+            attempts: generator.u32(2),
+        });
         Command::MoveRetries(MoveRetries { group, from, retries })
     }
 
@@ -283,8 +287,10 @@ impl Generator<'_> {
         let message = self.message();
         match self.random.random_range(0..8) {
             0 => {
-                let messages =
-                    self.list(|it| DelayedMessage { due: it.time(), message: it.message() });
+                let messages = self.list(|generator| DelayedMessage {
+                    due: generator.time(),
+                    message: generator.message(),
+                });
                 Command::AppendDelayed(AppendDelayed { topic, queue, messages })
             }
             1 => {
@@ -323,7 +329,7 @@ impl Generator<'_> {
         let client = self.client();
         let auto_renew = self.one_in(2);
         let invisible_ms = self.ms();
-        let picks = self.list(|it| it.pick(&group, &topic));
+        let picks = self.list(|generator| generator.pick(&group, &topic));
         if group.as_str() != "g" {
             let attempt_id = self.one_in(3).then(|| self.below(3).into());
             let attempt_id = attempt_id.map(|id| self.u64(id));
@@ -331,9 +337,11 @@ impl Generator<'_> {
             return Command::PopFifo(pop);
         }
         let unordered = |FifoPick { queue, from, to, again, fresh }| {
-            let redelivery =
-                |it: FifoRedelivery| Redelivery { offset: it.offset, delivery: it.delivery };
-            let fresh = fresh.into_iter().map(|it: FifoFresh| it.offset).collect();
+            let redelivery = |redelivery: FifoRedelivery| Redelivery {
+                offset: redelivery.offset,
+                delivery: redelivery.delivery,
+            };
+            let fresh = fresh.into_iter().map(|fresh: FifoFresh| fresh.offset).collect();
             Pick { queue, from, to, fresh, again: again.into_iter().map(redelivery).collect() }
         };
         let picks = picks.into_iter().map(unordered).collect();
@@ -350,9 +358,9 @@ impl Generator<'_> {
             fresh.extend((!self.one_in(5)).then_some(next));
         }
         let held = self.state.in_flight(group, Some(topic), usize::MAX).unwrap_or_default();
-        let again = held.iter().filter(|it| it.queue == queue && !self.one_in(4)).map(|it| {
-            let block = it.delivery.order.map_or(0, |order| order.block);
-            FifoRedelivery { offset: it.offset, delivery: it.delivery.id, block }
+        let again = held.iter().filter(|held| held.queue == queue && !self.one_in(4)).map(|held| {
+            let block = held.delivery.order.map_or(0, |order| order.block);
+            FifoRedelivery { offset: held.offset, delivery: held.delivery.id, block }
         });
         FifoPick {
             queue,
@@ -410,13 +418,17 @@ impl Generator<'_> {
             0 => Command::CommitOffset(CommitOffset { group, topic, queue, offset }),
             1 => Command::RewindOffset(CommitOffset { group, topic, queue, offset }),
             2 => {
-                let queues = self.list(|it| {
-                    (queue, it.one_of([ResetTo::Begin, ResetTo::End, ResetTo::Offset(offset)]))
+                let queues = self.list(|generator| {
+                    (
+                        queue,
+                        generator.one_of([ResetTo::Begin, ResetTo::End, ResetTo::Offset(offset)]),
+                    )
                 });
                 Command::ResetOffsets(ResetOffsets { group, topic, queues })
             }
             3 => {
-                let reset = self.state.pending_reset(&group, &topic, queue).map_or(0, |it| it.id);
+                let reset =
+                    self.state.pending_reset(&group, &topic, queue).map_or(0, |reset| reset.id);
                 Command::FollowReset(FollowReset { group, topic, queue, reset })
             }
             4 => Command::Expire(Expire { topic, queue, to: offset }),
@@ -432,7 +444,7 @@ impl Generator<'_> {
                 }
             }
             _ => {
-                let queues = self.list(|it| Queue { topic: it.topic(), id: queue });
+                let queues = self.list(|generator| Queue { topic: generator.topic(), id: queue });
                 let locks = QueueLocks { group, client: self.client(), queues };
                 if self.one_in(3) {
                     Command::UnlockQueues(locks)
@@ -449,10 +461,10 @@ impl Generator<'_> {
         let mut messages = Vec::new();
         while cursor != ReferenceCursor::Done {
             let (found, next) = self.state.references_in(self.state.floor(), cursor, 64).unwrap();
-            messages.extend(found.into_iter().map(|it| RelocatedMessage {
-                from: it.position,
-                references: vec![it.reference; 2],
-                bytes: vec![b'm'; it.len as usize].into(),
+            messages.extend(found.into_iter().map(|message| RelocatedMessage {
+                from: message.position,
+                references: vec![message.reference; 2],
+                bytes: vec![b'm'; message.len as usize].into(),
             }));
             cursor = next;
         }
@@ -481,7 +493,7 @@ impl Generator<'_> {
                 let first = TimerId { due: Timestamp(0), number: 0 };
                 let page = self.state.timer_page(&topic, first, 9, 9).unwrap();
                 let unknown = TimerId { due: self.time(), number: self.u64(0) };
-                let timer = self.any(page.timers).map_or(unknown, |it| it.timer);
+                let timer = self.any(page.timers).map_or(unknown, |pending| pending.timer);
                 Command::Recall(Recall { topic, timer })
             }
             3 => Command::CheckTransactions(CheckTransactions { next_ms: self.ms(), orphans }),
@@ -511,7 +523,7 @@ impl Generator<'_> {
                 LiteCommand::PutAttributes { version: self.version(), attributes }
             }
             2 | 3 => {
-                let queues = self.list(|it| it.queue(&topic));
+                let queues = self.list(|generator| generator.queue(&topic));
                 LiteCommand::Expire { topic, queues, idle_before: self.time() }
             }
             4..10 => {

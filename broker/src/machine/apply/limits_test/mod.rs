@@ -149,9 +149,13 @@ fn check_limits(state: &State, first_level: u32, coverage: &mut Coverage) {
         locks == SMALL.queue_locks,
         state.catalog.topics.queues() > SMALL.queues,
     ];
-    coverage
-        .cases
-        .extend(STATES.iter().zip(reached).filter(|it| it.1).map(|it| (*it.0).to_owned()));
+    coverage.cases.extend(
+        STATES
+            .iter()
+            .zip(reached)
+            .filter(|(_, is_reached)| *is_reached)
+            .map(|(name, _)| (*name).to_owned()),
+    );
 }
 
 /// Recounts each topic's references to the log, and runs the queries that assert their invariants.

@@ -18,7 +18,8 @@ impl Generator<'_> {
     /// Keys that fit the route, as a leader checks.
     pub(super) fn route_keys(&mut self, topic: &Topic, config: &TopicConfig) -> Option<RouteKeys> {
         let hosts = writable_hosts(config);
-        let known = self.state.catalog.placement_history(topic).and_then(|it| it.placement());
+        let known =
+            self.state.catalog.placement_history(topic).and_then(|history| history.placement());
         let mut keys = TopicKeys::default();
         keys.placement = Some(match known {
             Some(placement) => placement.changed(hosts, config.version)?,
@@ -80,14 +81,15 @@ impl Generator<'_> {
 
     fn placed_send(&mut self) -> Command {
         let send = match self.send() {
-            Command::Append(it) => Sends::Append(it),
-            Command::AppendDelayed(it) => Sends::Delayed(it),
-            Command::AppendHalf(it) => Sends::Half(it),
+            Command::Append(append) => Sends::Append(append),
+            Command::AppendDelayed(append) => Sends::Delayed(append),
+            Command::AppendHalf(append) => Sends::Half(append),
             other => return other,
         };
-        let known = self.state.topic(send.topic()).map_or(0, |it| it.config().version);
+        let known = self.state.topic(send.topic()).map_or(0, |topic| topic.config().version);
         let history = self.state.catalog.placement_history(send.topic());
-        let has_keys = history.is_some_and(|it| it.deduplication().is_some()) != self.one_in(20);
+        let has_keys =
+            history.is_some_and(|history| history.deduplication().is_some()) != self.one_in(20);
         let count = if has_keys { send.messages().len() } else { 0 };
         if self.one_in(2) {
             let keys = (0..count).map(|_| self.send_key()).collect();

@@ -86,7 +86,9 @@ impl Generator<'_> {
             last_time: self.state.log_time().0,
             ..ObjectRecord::default()
         };
-        for (queue, head) in self.state.topic(&name).iter().flat_map(|it| it.heads()).enumerate() {
+        for (queue, head) in
+            self.state.topic(&name).iter().flat_map(|topic| topic.heads()).enumerate()
+        {
             let start = objects.uploaded_to.get(queue).map_or(head.min.0, |to| head.min.0.max(*to));
             record.starts.push(self.u64(start));
             record.counts.push(self.u32((head.max.0 - start).try_into().unwrap()));
@@ -102,21 +104,19 @@ impl Generator<'_> {
         let plain = generate(self);
         let (topic, (queue, offset), command): (_, (QueueId, _), _) = match plain.clone() {
             _ if self.one_in(2) => return plain,
-            Command::DeadLetter(it) => (
-                it.topic.clone(),
-                (it.handle.queue, it.handle.offset),
-                FailureCommand::DeadLetter(it),
-            ),
-            Command::DeadLetterExpired(it) if !it.handles.is_empty() => (
-                it.topic.clone(),
-                (it.handles[0].queue, it.handles[0].offset),
-                FailureCommand::Expired(it),
-            ),
-            Command::SendBack(it) => {
-                (it.topic.clone(), (it.queue, it.offset), FailureCommand::SendBack(it))
+            Command::DeadLetter(c) => {
+                (c.topic.clone(), (c.handle.queue, c.handle.offset), FailureCommand::DeadLetter(c))
             }
-            Command::ResendMessage(it) => {
-                (it.topic.clone(), (it.queue, it.offset), FailureCommand::Resend(it))
+            Command::DeadLetterExpired(c) if !c.handles.is_empty() => (
+                c.topic.clone(),
+                (c.handles[0].queue, c.handles[0].offset),
+                FailureCommand::Expired(c),
+            ),
+            Command::SendBack(c) => {
+                (c.topic.clone(), (c.queue, c.offset), FailureCommand::SendBack(c))
+            }
+            Command::ResendMessage(c) => {
+                (c.topic.clone(), (c.queue, c.offset), FailureCommand::Resend(c))
             }
             _ => return plain,
         };

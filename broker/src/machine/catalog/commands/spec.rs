@@ -82,7 +82,9 @@ impl Encoding for Box<PutTopicSpec> {
             out.put_u64(retention.ms);
             out.put_u64(retention.bytes);
         });
-        versioned(out, self.attributes.as_ref(), |out, it| encode_topic_attributes(out, *it));
+        versioned(out, self.attributes.as_ref(), |out, attributes| {
+            encode_topic_attributes(out, *attributes)
+        });
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
@@ -103,7 +105,8 @@ impl Encoding for Box<PutTopicSpec> {
                     })?,
                 })
             })?,
-            retention: input.versioned(|it| Ok(Retention { ms: it.u64()?, bytes: it.u64()? }))?,
+            retention: input
+                .versioned(|input| Ok(Retention { ms: input.u64()?, bytes: input.u64()? }))?,
             attributes: input.versioned(Input::topic_attributes)?,
         }))
     }

@@ -100,7 +100,7 @@ mod tests {
             |index: &Index, number: u64| index.pages(number.into()).contains(&(number / PAGE_KEYS));
         assert!((0..keys).step_by(97).all(|number| is_found(&index, number)));
         let false_matches =
-            (keys..keys + 100_000).filter(|it| !index.pages((*it).into()).is_empty());
+            (keys..keys + 100_000).filter(|key| !index.pages((*key).into()).is_empty());
         assert!(false_matches.count() < 1000);
 
         let first = keys - 1000;

@@ -150,7 +150,9 @@ impl KeyWindows {
 
     /// The keys of the pages that have one from after `since`.
     pub(crate) fn count(&self, topic: TopicId, since: Timestamp) -> u64 {
-        self.windows.get(&topic).map_or(0, |it| it.head.next.saturating_sub(it.expired_end(since)))
+        self.windows
+            .get(&topic)
+            .map_or(0, |window| window.head.next.saturating_sub(window.expired_end(since)))
     }
 
     /// When the topic's last key was stored.
@@ -160,7 +162,7 @@ impl KeyWindows {
 
     /// Whether a page has only keys that are older than the window.
     pub(crate) fn has_expired(&self, topic: TopicId, window: Duration, now: Timestamp) -> bool {
-        let oldest = self.windows.get(&topic).and_then(|it| it.page_ends.front());
+        let oldest = self.windows.get(&topic).and_then(|window| window.page_ends.front());
         oldest.is_some_and(|end| end.plus(window) <= now)
     }
 

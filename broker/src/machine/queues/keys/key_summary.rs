@@ -66,7 +66,7 @@ fn put(batch: &mut Batch, block: u64, mut entries: Vec<u32>, first_chunk: u32) {
         let last = chunk[chunk.len() - 1];
         let padded = chunk.iter().chain(std::iter::repeat(&last));
         let mut value = Vec::with_capacity(4 * CHUNK_ENTRIES);
-        padded.take(chunk.len().next_multiple_of(PADDED_TO)).for_each(|it| value.put_u32(*it));
+        padded.take(chunk.len().next_multiple_of(PADDED_TO)).for_each(|hash| value.put_u32(*hash));
         let key = keys::message_key::key(block, SUMMARY_TOPIC, last.into(), number);
         batch.put(Family::Keys, &key, &value);
     }
