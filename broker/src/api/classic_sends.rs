@@ -59,9 +59,12 @@ fn ticket_groups(broker: &Broker, outcomes: &[SendOutcome]) -> Vec<String> {
     if stored().all(|send| send.brokers.is_empty()) {
         return Vec::new();
     }
-    let of_send = |send: &StoredSend| match send.brokers.is_empty() {
-        true => vec![broker.name().to_string(); send.result.tickets.len()],
-        false => send.brokers.iter().map(ToString::to_string).collect(),
+    let of_send = |send: &StoredSend| {
+        if send.brokers.is_empty() {
+            vec![broker.name().to_string(); send.result.tickets.len()]
+        } else {
+            send.brokers.iter().map(ToString::to_string).collect()
+        }
     };
     stored().flat_map(of_send).collect()
 }

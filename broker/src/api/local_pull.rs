@@ -52,9 +52,10 @@ impl LocalPull for BrokerPull {
             };
         let metrics = &self.broker.replica.metrics;
         let took = self.start.elapsed();
-        match self.state.began_at_leader() {
-            true => metrics.call_completed(REMOTING, Rpc::Pull, status.code, took),
-            false => metrics.count_call(REMOTING, Rpc::Pull, status.code, took),
+        if self.state.began_at_leader() {
+            metrics.call_completed(REMOTING, Rpc::Pull, status.code, took);
+        } else {
+            metrics.count_call(REMOTING, Rpc::Pull, status.code, took);
         }
         pulled.response.status = Some(status);
         PullStep::Done(pulled)

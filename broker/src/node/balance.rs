@@ -132,9 +132,8 @@ fn choose(
         let by_id = other.machine_id != own.machine_id
             && leaders.iter().chain([own, other]).all(|location| location.machine_id.is_some());
         let count = |at: &Location| {
-            let shares = |location: &&Location| match by_id {
-                true => location.machine_id == at.machine_id,
-                false => location.host == at.host,
+            let shares = |location: &&Location| {
+                if by_id { location.machine_id == at.machine_id } else { location.host == at.host }
             };
             leaders.iter().filter(shares).count()
         };

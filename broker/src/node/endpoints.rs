@@ -135,9 +135,10 @@ fn not_ready_reason(status: &Status, health: &Health, caught_up: bool) -> Option
 /// The ending of a reason for not being ready, if there are host names that do not resolve.
 pub(super) fn dns_failures() -> String {
     let names = proto::net::unresolved();
-    match names.is_empty() {
-        true => String::new(),
-        false => format!("; DNS does not resolve {}", names.join(", ")),
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!("; DNS does not resolve {}", names.join(", "))
     }
 }
 

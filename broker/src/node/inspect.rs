@@ -39,9 +39,10 @@ impl Inspect {
             Some(from) => raft::inspect::list(&raft_dir, LogIndex(from), self.limit)?,
             None => Vec::new(),
         };
-        let text = match self.json {
-            true => format!("{:#}\n", as_json(&parts, &entries)),
-            false => as_text(&parts, &entries),
+        let text = if self.json {
+            format!("{:#}\n", as_json(&parts, &entries))
+        } else {
+            as_text(&parts, &entries)
         };
         std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes())?;
         let damaged = parts.iter().any(|part| part.problem.is_some());

@@ -243,10 +243,8 @@ impl Disk {
     pub fn is_full_at(&self, space: Space) -> bool {
         let DiskSettings { high, full, reserve } = self.settings;
         // Where the reserve sets the thresholds, they keep the ratio of the percentages.
-        let min_free = match high < full && full < 100 {
-            true => reserve / (100 - high) * (100 - full),
-            false => reserve,
-        };
+        let min_free =
+            if high < full && full < 100 { reserve / (100 - high) * (100 - full) } else { reserve };
         space.total > 0 && space.free < min_free && full < 100 && space.used_percent() >= full
     }
 

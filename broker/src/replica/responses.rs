@@ -62,9 +62,10 @@ impl Replica {
         let read = move |mut size: ResponseSize| (read(&mut size), size);
         let is_cold = first.is_some_and(|position| self.is_cold(position));
         let mode = if is_cold { ReadMode::CachedOnly } else { ReadMode::Blocking };
-        let inline = match stored > INLINE_BYTES {
-            true => None,
-            false => Some(read(empty(INLINE_BYTES)?.with_read_mode(mode))),
+        let inline = if stored > INLINE_BYTES {
+            None
+        } else {
+            Some(read(empty(INLINE_BYTES)?.with_read_mode(mode)))
         };
         let inline = inline.filter(|(_, size)| size.reached() != Some(Limit::Inline));
         let (response, size) = if let Some(done) = inline {

@@ -212,10 +212,10 @@ pub(crate) fn empty(dir: &Path) -> io::Result<()> {
 fn empty_except(dir: &Path, kept_directories: &[&str]) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true if kept_directories.iter().any(|name| entry.file_name() == **name) => {}
-            true => std::fs::remove_dir_all(entry.path())?,
-            false => std::fs::remove_file(entry.path())?,
+        if !entry.file_type()?.is_dir() {
+            std::fs::remove_file(entry.path())?;
+        } else if !kept_directories.iter().any(|name| entry.file_name() == **name) {
+            std::fs::remove_dir_all(entry.path())?;
         }
     }
     Ok(())

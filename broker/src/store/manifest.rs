@@ -26,10 +26,10 @@ pub(crate) fn check(directory: &Path) -> Result<(), Error> {
     let Ok(name) = fs::read_to_string(directory.join("CURRENT")) else { return Ok(()) };
     let path = directory.join(name.trim_end());
     let Ok(list) = fs::read(&path) else { return Ok(()) };
-    match list.chunks(BLOCK).all(has_known_types) {
-        true => Ok(()),
-        false => Err(Error::Damaged { path, problem: "a record of an unknown type" }),
+    if !list.chunks(BLOCK).all(has_known_types) {
+        return Err(Error::Damaged { path, problem: "a record of an unknown type" });
     }
+    Ok(())
 }
 
 fn has_known_types(mut block: &[u8]) -> bool {

@@ -89,12 +89,14 @@ impl Tier {
         let json = serde_json::to_vec(&owner).expect("it has only numbers and strings");
         let result = self.put_marker(&name(directory), json.into()).await;
         self.note_writes(result.is_ok());
-        result.map_err(|error| match is_reader {
-            true => TierError(format!(
+        result.map_err(|error| {
+            if !is_reader {
+                return error;
+            }
+            TierError(format!(
                 "{error}. Until it is written, the broker group that this one was restored from may \
                  delete objects that this one reads"
-            )),
-            false => error,
+            ))
         })
     }
 

@@ -108,9 +108,10 @@ impl Model {
     }
 
     pub(crate) fn put_quota(&mut self, c: &PutQuota) -> Outcome {
-        match c.quota == Quota::default() {
-            true => self.remove_quota(&c.of),
-            false => drop(self.administration.quotas.insert(c.of.clone(), c.quota)),
+        if c.quota == Quota::default() {
+            self.remove_quota(&c.of);
+        } else {
+            self.administration.quotas.insert(c.of.clone(), c.quota);
         }
         Outcome::Done
     }

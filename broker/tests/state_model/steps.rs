@@ -296,9 +296,10 @@ impl Log {
     }
 
     fn push_blank(&mut self, index: u64, membership: bool) {
-        let payload = match membership {
-            true => Payload::Membership(Bytes::from(index.to_string())),
-            false => Payload::Blank,
+        let payload = if membership {
+            Payload::Membership(Bytes::from(index.to_string()))
+        } else {
+            Payload::Blank
         };
         self.push_entry(index, payload, vec![]);
     }
@@ -424,9 +425,10 @@ fn pick(step: &PickStep, model: &Model, place: &ProgressKey) -> Pick {
 /// The group, topic and queue of a random in-flight delivery, or a default if there is none.
 pub(crate) fn place_of(step: &HandleStep, model: &Model) -> ProgressKey {
     let held: Vec<_> = model.held.keys().collect();
-    match held.is_empty() {
-        true => (group(0), topic(0), QueueId(0)),
-        false => held[step.which.index(held.len())].0.clone(),
+    if held.is_empty() {
+        (group(0), topic(0), QueueId(0))
+    } else {
+        held[step.which.index(held.len())].0.clone()
     }
 }
 

@@ -249,15 +249,14 @@ pub(crate) fn resolve(step: &Step, model: &Model, now: u64) -> Command {
         }
         Step::Fire { most } => Command::Fire(Fire { most: *most }),
         Step::Recall { which, wrong_due, wrong_number, topic: other } => {
-            let (mut id, of) = match model.timers.is_empty() {
-                true => (TimerId { due: Timestamp(now), number: 0 }, topic(0)),
-                false => {
-                    let number = which.index(model.timers.len());
-                    let timer = &model.timers[number];
-                    let due = Timestamp(timer.due);
-                    let number = number as u64;
-                    (TimerId { due, number }, timer.topic.clone().unwrap_or(topic(0)))
-                }
+            let (mut id, of) = if model.timers.is_empty() {
+                (TimerId { due: Timestamp(now), number: 0 }, topic(0))
+            } else {
+                let number = which.index(model.timers.len());
+                let timer = &model.timers[number];
+                let due = Timestamp(timer.due);
+                let number = number as u64;
+                (TimerId { due, number }, timer.topic.clone().unwrap_or(topic(0)))
             };
             id.due.0 += u64::from(*wrong_due);
             id.number += u64::from(*wrong_number);

@@ -103,10 +103,7 @@ impl TransactionStep {
                 Command::EndTransaction(EndTransaction {
                     transaction: model.transactions.some(&which, again),
                     verdict: if commit { Verdict::Commit } else { Verdict::Rollback },
-                    by: match by_administrator {
-                        true => Resolver::Administrator,
-                        false => Resolver::Producer,
-                    },
+                    by: if by_administrator { Resolver::Administrator } else { Resolver::Producer },
                 })
             }
             Self::Check { which, next_ms, wrong } => {
@@ -152,9 +149,10 @@ impl Transactions {
     }
 
     pub(crate) fn some(&self, which: &Index, ended: bool) -> u64 {
-        let numbers: Vec<u64> = match ended && !self.ended.is_empty() {
-            true => self.ended.keys().copied().collect(),
-            false => self.pending.keys().copied().collect(),
+        let numbers: Vec<u64> = if ended && !self.ended.is_empty() {
+            self.ended.keys().copied().collect()
+        } else {
+            self.pending.keys().copied().collect()
         };
         if numbers.is_empty() { 7 } else { *which.get(&numbers) }
     }

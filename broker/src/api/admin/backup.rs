@@ -52,13 +52,11 @@ impl BackupService {
     #[allow(clippy::result_large_err, reason = "tonic's own error type")]
     fn check_name(&self, asked: &str) -> Result<(), Status> {
         let name = self.broker.name().as_str();
-        match asked == name {
-            true => Ok(()),
-            false => {
-                let text = format!("this is a replica of {name}, not of {asked}");
-                Err(Status::failed_precondition(text))
-            }
+        if asked != name {
+            let text = format!("this is a replica of {name}, not of {asked}");
+            return Err(Status::failed_precondition(text));
         }
+        Ok(())
     }
 
     async fn serve(self, mut requests: Streaming<TakeRequest>, responses: ResponseSender) {

@@ -118,9 +118,10 @@ async fn serve(
             Err(error) => break Err(error),
             Ok(Some(pending_pop)) => {
                 let is_last = pending_pop.is_final_skip() && Instant::now() >= poll.wait_until;
-                let taken = match crc32 {
-                    true => broker.delivery.take_with_crc32(&poll, pending_pop).await,
-                    false => broker.delivery.take(&poll, pending_pop).await,
+                let taken = if crc32 {
+                    broker.delivery.take_with_crc32(&poll, pending_pop).await
+                } else {
+                    broker.delivery.take(&poll, pending_pop).await
                 };
                 match taken {
                     // Other calls or the previous leader won these messages, but others may be

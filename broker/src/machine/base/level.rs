@@ -114,10 +114,10 @@ impl Encoding for RaiseLevel {
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         let found = input.u32()?;
         let supported = supported_level();
-        match found <= supported {
-            true => Ok(Self { level: found }),
-            false => Err(DecodeError::NewerLevel { found, supported }),
+        if found > supported {
+            return Err(DecodeError::NewerLevel { found, supported });
         }
+        Ok(Self { level: found })
     }
 }
 

@@ -39,10 +39,11 @@ impl Catalog {
         let had = self.topic(topic).map_or(0, |known| known.heads().len() as u64);
         let added = u64::from(queues.max(1)).saturating_sub(had);
         let max = core.limits.queues;
-        match u64::from(self.topics.queues()) + added <= u64::from(max) {
-            true => Ok(()),
-            false => Err(Rejection::TooManyQueues { max }),
+        let total = u64::from(self.topics.queues()) + added;
+        if total > u64::from(max) {
+            return Err(Rejection::TooManyQueues { max });
         }
+        Ok(())
     }
 
     /// Adds a new topic. The caller has checked the limits.

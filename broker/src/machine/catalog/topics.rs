@@ -131,16 +131,18 @@ impl TopicState {
 
     /// The head of a readable queue or a lite topic.
     pub(crate) fn head(&self, queue: QueueId) -> Option<&QueueHead> {
-        match is_lite(queue) {
-            true => self.lite.get(queue).map(|lite| &lite.head),
-            false => self.heads[..self.metadata.readable as usize].get(queue.0 as usize),
+        if is_lite(queue) {
+            self.lite.get(queue).map(|lite| &lite.head)
+        } else {
+            self.heads[..self.metadata.readable as usize].get(queue.0 as usize)
         }
     }
 
     pub(crate) fn head_mut(&mut self, queue: QueueId) -> Option<&mut QueueHead> {
-        match is_lite(queue) {
-            true => self.lite.get_mut(queue).map(|lite| &mut lite.head),
-            false => self.heads[..self.metadata.readable as usize].get_mut(queue.0 as usize),
+        if is_lite(queue) {
+            self.lite.get_mut(queue).map(|lite| &mut lite.head)
+        } else {
+            self.heads[..self.metadata.readable as usize].get_mut(queue.0 as usize)
         }
     }
 

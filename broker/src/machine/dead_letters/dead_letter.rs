@@ -39,9 +39,10 @@ impl DeadLetterApplier<'_> {
                     <= c.handle.delivery;
             let next = self.subscriptions.next(group, topic, c.handle.queue);
             let done = known && c.handle.offset < next;
-            return Ok(match done {
-                true => Outcome::DeadLettered,
-                false => Outcome::Rejected(Rejection::InvalidHandle),
+            return Ok(if done {
+                Outcome::DeadLettered
+            } else {
+                Outcome::Rejected(Rejection::InvalidHandle)
             });
         };
         let delivery = record.delivery;

@@ -68,9 +68,12 @@ impl DeadLetterApplier<'_> {
         let Some(Origin { topic, queue, .. }) = origin else {
             return Ok(false);
         };
-        let target = |topic: &TopicState| match is_lite(queue) {
-            true => topic.head(queue).map(|_| queue),
-            false => Some(topic.target_queue(queue)),
+        let target = |topic: &TopicState| {
+            if is_lite(queue) {
+                topic.head(queue).map(|_| queue)
+            } else {
+                Some(topic.target_queue(queue))
+            }
         };
         let Some(queue) = self.catalog.topics.find_id(topic).and_then(target) else {
             return Ok(false);

@@ -53,9 +53,10 @@ impl DeadLetterApplier<'_> {
         if self.needs_message(source) {
             return Ok(Outcome::Rejected(Rejection::NeedsMessage));
         }
-        let queue = match is_lite(c.queue) {
-            true => c.queue,
-            false => self.catalog.topics.get(topic).target_queue(c.queue),
+        let queue = if is_lite(c.queue) {
+            c.queue
+        } else {
+            self.catalog.topics.get(topic).target_queue(c.queue)
         };
         let QueueEntry { position, len, tag_hash, .. } = self.entry_in_log(source)?;
         self.queues.retained.add(topic, position, 1, len.into());

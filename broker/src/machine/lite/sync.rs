@@ -38,9 +38,10 @@ impl Diff {
             LiteAction::Replace => {
                 diff.removed.extend(current.difference(&named).cloned());
                 for name in named.difference(current).cloned() {
-                    match exclusive && !group.subscribers(&name).is_empty() {
-                        true => diff.revoked.push((c.client.clone(), name)),
-                        false => diff.added.push(name),
+                    if exclusive && !group.subscribers(&name).is_empty() {
+                        diff.revoked.push((c.client.clone(), name));
+                    } else {
+                        diff.added.push(name);
                     }
                 }
             }

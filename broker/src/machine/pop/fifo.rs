@@ -145,9 +145,10 @@ impl PopApplier<'_> {
             }
             // An ordered consumer stops at the first failure, so the later messages were not
             // attempted.
-            let attempt = match behind {
-                true => ended.attempt.max(1),
-                false => ended.counted_attempts().saturating_add(1),
+            let attempt = if behind {
+                ended.attempt.max(1)
+            } else {
+                ended.counted_attempts().saturating_add(1)
             };
             let attempt =
                 attempt.max(self.dead_letters.inherited_attempts(&place).saturating_add(1));

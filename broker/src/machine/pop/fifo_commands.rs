@@ -74,10 +74,7 @@ impl Encoding for PopFifo {
             client: input.name("client id")?,
             auto_renew: input.flag("auto_renew")?,
             invisible_ms: input.u64()?,
-            attempt_id: match input.flag("attempt_id")? {
-                true => Some(input.u64()?),
-                false => None,
-            },
+            attempt_id: if input.flag("attempt_id")? { Some(input.u64()?) } else { None },
             picks: input.list(24, Input::fifo_pick)?,
         })
     }

@@ -90,10 +90,10 @@ impl PopApplier<'_> {
     /// Returns the consumer group's id, creating the group if needed. Rejects a disabled group.
     pub(crate) fn enabled(&mut self, group: &ConsumerGroup) -> Result<ConsumerGroupId, Rejection> {
         let id = self.catalog.ensure_group(self.core, group)?;
-        match self.catalog.groups.metadata(id).enabled {
-            true => Ok(id),
-            false => Err(Rejection::GroupDisabled),
+        if !self.catalog.groups.metadata(id).enabled {
+            return Err(Rejection::GroupDisabled);
         }
+        Ok(id)
     }
 
     /// Redelivers the messages whose expired delivery is still the one that the leader saw. A

@@ -136,10 +136,7 @@ impl Input {
     }
 
     pub(crate) fn dedupe_and_keys(&mut self) -> Result<(Option<u128>, Vec<u64>), DecodeError> {
-        let dedupe = match self.flag("dedupe")? {
-            true => Some(self.0.try_get_u128()?),
-            false => None,
-        };
+        let dedupe = if self.flag("dedupe")? { Some(self.0.try_get_u128()?) } else { None };
         let key_hashes = (0..self.u8()?).map(|_| self.u64()).collect::<Result<_, _>>()?;
         Ok((dedupe, key_hashes))
     }

@@ -189,9 +189,10 @@ impl Queues {
         while low < high {
             let middle = low + (high - low) / 2;
             let entry = self.entries_at(catalog, id, queue, &[QueueOffset(middle)])?[0];
-            match entry.visible < time {
-                true => low = middle + 1,
-                false => high = middle,
+            if entry.visible < time {
+                low = middle + 1;
+            } else {
+                high = middle;
             }
         }
         Ok(Some(QueueOffset(low)))

@@ -32,9 +32,10 @@ impl InFlightApplier<'_> {
                 let now = at.stamp.max(delivery.since);
                 delivery.due = now.plus(AUTO_RENEW_INVISIBLE);
                 // A deadline beyond the first invisible duration marks a delivery as renewed.
-                match c.received.contains(&delivery.id) {
-                    true => delivery.due = delivery.due.plus(Duration::from_millis(1)),
-                    false => delivery.since = now,
+                if c.received.contains(&delivery.id) {
+                    delivery.due = delivery.due.plus(Duration::from_millis(1));
+                } else {
+                    delivery.since = now;
                 }
             });
             count += 1;

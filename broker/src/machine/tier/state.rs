@@ -84,9 +84,10 @@ impl TierState {
         // Most lookups are for the latest object.
         let mut middle = high.saturating_sub(2).max(low);
         while low < high {
-            match is_before(&self.object(topic, middle)?.record) {
-                true => low = middle + 1,
-                false => high = middle,
+            if is_before(&self.object(topic, middle)?.record) {
+                low = middle + 1;
+            } else {
+                high = middle;
             }
             middle = low.midpoint(high);
         }

@@ -127,10 +127,7 @@ impl Encoding for EndTransaction {
         let value = input.u8()?;
         let verdict =
             decode_verdict(value).ok_or(DecodeError::UnknownValue { field: "verdict", value })?;
-        let by = match input.flag("resolver")? {
-            false => Resolver::Producer,
-            true => Resolver::Administrator,
-        };
+        let by = if input.flag("resolver")? { Resolver::Administrator } else { Resolver::Producer };
         Ok(Self { transaction, verdict, by })
     }
 }

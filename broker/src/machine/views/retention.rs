@@ -160,9 +160,10 @@ impl State {
             let middle = low + (high - low) / 2;
             let entry =
                 self.queues.entries_at(&self.catalog, id, queue, &[QueueOffset(middle)])?[0];
-            match entry.visible < since {
-                true => low = middle + 1,
-                false => high = middle,
+            if entry.visible < since {
+                low = middle + 1;
+            } else {
+                high = middle;
             }
         }
         Ok((head.min.0 < low).then_some(QueueOffset(low)))
@@ -384,9 +385,10 @@ impl State {
                 found.push(MessageLocation { position: entry.position, len: entry.len, reference });
             }
         }
-        Ok(match next < head.max {
-            true => ReferenceCursor::Entry(id, queue, next),
-            false => ReferenceCursor::Entry(id, QueueId(queue.0 + 1), QueueOffset(0)),
+        Ok(if next < head.max {
+            ReferenceCursor::Entry(id, queue, next)
+        } else {
+            ReferenceCursor::Entry(id, QueueId(queue.0 + 1), QueueOffset(0))
         })
     }
 

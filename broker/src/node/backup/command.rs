@@ -73,9 +73,10 @@ impl Restore {
             "a restore creates a group: replace join by raft_peers"
         );
         let selection = self.selection.or_settings(&config);
-        let (key, url) = match selection.from_tier {
-            true => ("tier.url", &own.tier.url),
-            false => ("backup.url", &own.backup.url),
+        let (key, url) = if selection.from_tier {
+            ("tier.url", &own.tier.url)
+        } else {
+            ("backup.url", &own.backup.url)
         };
         let url = own.restore.from.as_ref().or(url.as_ref());
         let from = self.from.or(url.map(|url| url.to_string().into()));

@@ -165,12 +165,14 @@ impl RestoreJob {
         options.allow_partial = *allow_partial;
         let downloaded =
             backup.download_to(options, dir, &mut Target { job: self, dir, progress }).await;
-        downloaded.map_err(|error| match error.is_damage() {
-            true => anyhow!(
+        downloaded.map_err(|error| {
+            if !error.is_damage() {
+                return error.into();
+            }
+            anyhow!(
                 "{error}; nothing was restored. --allow-partial (restore.allow_partial) restores \
                  what does not need it"
-            ),
-            false => error.into(),
+            )
         })
     }
 

@@ -90,9 +90,10 @@ async fn restore_if_all_empty(job: RestoreJob, lost: &[NodeId]) -> Result<()> {
         "restore.lost_nodes must be a minority of the ids in raft_peers"
     );
     let node = EmptyNode::listen(&job.raft).await?;
-    let result = match node.are_peers_empty(lost, REMEDY).await {
-        true => startup.during("restoring a backup", restore_now(job)).await,
-        false => skip_restore(&job.data_dir),
+    let result = if node.are_peers_empty(lost, REMEDY).await {
+        startup.during("restoring a backup", restore_now(job)).await
+    } else {
+        skip_restore(&job.data_dir)
     };
     node.close().await;
     result

@@ -208,9 +208,10 @@ impl Registrar {
         } else if self.led.is_some_and(|led| now < led + SUCCESSOR_TIMEOUT) {
             return Ok(());
         }
-        let (id, address) = match leads {
-            true => (MASTER_ID, self.master_address.clone()),
-            false => (status.node_id.0, self.own_address.clone()),
+        let (id, address) = if leads {
+            (MASTER_ID, self.master_address.clone())
+        } else {
+            (status.node_id.0, self.own_address.clone())
         };
         let is_listed = info.address(self.broker.name().as_str(), id) == Some(&address);
         let may_register = leads || self.may_register_as_slave(&status);

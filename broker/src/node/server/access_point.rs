@@ -28,9 +28,10 @@ impl AccessPoint {
         let config = &environment.effective.config;
         let transport = environment.security.transport();
         let broker = Arc::clone(&replica.broker);
-        let start_directory = match config.dev {
-            true => RemoteDirectory::start_for_dev,
-            false => RemoteDirectory::start_with_transport,
+        let start_directory = if config.dev {
+            RemoteDirectory::start_for_dev
+        } else {
+            RemoteDirectory::start_with_transport
         };
         let directory = Arc::new(start_directory(
             transport.clone(),

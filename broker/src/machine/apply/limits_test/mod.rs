@@ -109,9 +109,10 @@ fn generate(random: &mut StdRng, coverage: &mut Coverage, log: &mut Vec<Entry>) 
             commands.push(raft::Command { position, bytes });
             position = next;
         }
-        stamp += match generator.one_in(60) {
-            true => generator.one_of([61_000, 700_000, 100_000_000]),
-            false => generator.one_of([0, 1, 50]),
+        stamp += if generator.one_in(60) {
+            generator.one_of([61_000, 700_000, 100_000_000])
+        } else {
+            generator.one_of([0, 1, 50])
         };
         let payload = Payload::Batch(commands);
         let entry = Entry { log_id: LogId::new(1, index), stamp, payload };

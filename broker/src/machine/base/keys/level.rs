@@ -23,10 +23,10 @@ pub fn load(kv: &dyn Kv, supported_level: u32) -> Result<u32, Error> {
     let Some(value) = kv.get(Family::State, &KEY)? else { return Ok(FIRST) };
     let invalid = |_| corrupt("level", "value has a wrong length", &KEY);
     let found = u32::from_be_bytes(value.as_slice().try_into().map_err(invalid)?);
-    match found <= supported_level {
-        true => Ok(found),
-        false => Err(Error::Level { found, supported: supported_level }),
+    if found > supported_level {
+        return Err(Error::Level { found, supported: supported_level });
     }
+    Ok(found)
 }
 
 #[cfg(test)]

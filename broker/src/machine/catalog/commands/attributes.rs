@@ -78,9 +78,10 @@ impl AttributeRecord {
 
 impl Input {
     pub(crate) fn attributes(&mut self) -> Result<Attributes, DecodeError> {
-        Ok(match self.flag("kind")? {
-            false => Attributes::Topic(self.name("topic")?, self.topic_attributes()?),
-            true => Attributes::Group(self.name("consumer group")?, self.group_attributes()?),
+        Ok(if self.flag("kind")? {
+            Attributes::Group(self.name("consumer group")?, self.group_attributes()?)
+        } else {
+            Attributes::Topic(self.name("topic")?, self.topic_attributes()?)
         })
     }
 

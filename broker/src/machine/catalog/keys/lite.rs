@@ -92,9 +92,10 @@ pub(crate) fn set_subscription(
     let mut key = key(store::prefix::LITE_SUBSCRIPTION, group.0);
     store::text::put(&mut key, client.as_str());
     key.put_slice(name.as_str().as_bytes());
-    match subscribed {
-        true => batch.put(Family::State, &key, &[]),
-        false => batch.delete(Family::State, &key),
+    if subscribed {
+        batch.put(Family::State, &key, &[]);
+    } else {
+        batch.delete(Family::State, &key);
     }
 }
 

@@ -200,10 +200,7 @@ fn parse_value(value: &[u8]) -> Option<(Delivery, Option<u64>, ClientId)> {
     delivery.auto_renew = is(flag::AUTO_RENEW);
     if is(flag::BLOCK) {
         let block = rest.try_get_u64().ok()?;
-        let attempt_id = match is(flag::ATTEMPT_ID) {
-            true => Some(rest.try_get_u64().ok()?),
-            false => None,
-        };
+        let attempt_id = if is(flag::ATTEMPT_ID) { Some(rest.try_get_u64().ok()?) } else { None };
         delivery.order = Some(Order { block, attempt_id });
     }
     let mask = if is(flag::MASK) { Some(rest.try_get_u64().ok()?) } else { None };
