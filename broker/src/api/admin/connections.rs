@@ -22,7 +22,7 @@ pub(super) fn list(broker: &Broker) -> ListConnectionsResponse {
         .filter_map(|(id, client)| Some((client.group.as_ref()?, id, &client.topics)));
     let mut groups = BTreeMap::<_, BTreeMap<_, _>>::new();
     for (group, id, topics) in
-        grpc.chain(classic.iter().map(|(group, id, topics)| (group, id, topics)))
+        grpc.chain(classic.iter().map(|member| (&member.0, &member.1, &member.2)))
     {
         groups.entry(group).or_default().insert(id, topics);
     }

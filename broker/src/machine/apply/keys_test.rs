@@ -26,7 +26,7 @@ fn stored(family: Family, write: impl FnOnce(&mut Batch), expected: &[&str]) -> 
         Ok(ControlFlow::Continue(()))
     };
     store.scan(family, &[], &[u8::MAX], &mut visit).unwrap();
-    assert_eq!(found, expected.iter().map(|key| key.replace(' ', "")).collect::<Vec<_>>());
+    assert_eq!(found, expected.iter().map(|record| record.replace(' ', "")).collect::<Vec<_>>());
     store
 }
 

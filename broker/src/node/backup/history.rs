@@ -109,7 +109,7 @@ async fn reconcile(
         .map(|queues| ((&*queues.topic, &*queues.broker_name), queues.version));
     let versions = versions.collect();
     let old = topics.topics.iter().filter(|topic| result.is_ok() && topic.version < began.0);
-    let due = old.filter_map(|route| undelete(route, broker.name().as_str(), &versions));
+    let due = old.filter_map(|topic| undelete(topic, broker.name().as_str(), &versions));
     let before = std::mem::replace(suspected, due.collect());
     let confirmed: Vec<_> = suspected.iter().filter(|update| before.contains(update)).collect();
     for updates in confirmed.chunks(PARALLEL_UPDATES) {
