@@ -152,7 +152,8 @@ impl Replica {
         waiting: Arc<ReceiveWaiters>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let merged = settings.book.overridden(&view.live_settings());
+        let effective_config = &settings.book;
+        let merged = effective_config.overridden(&view.live_settings());
         let replica = Self {
             disk: Disk::new(settings.disk),
             capacity: Capacity::new(
@@ -166,7 +167,7 @@ impl Replica {
             role: group.role(),
             readers: view.readers(),
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
-            classic_settings: ClassicSettings::new(&settings.book),
+            classic_settings: ClassicSettings::new(effective_config),
             tunables: RwLock::new(Arc::new(tunables::tunables(&merged.config))),
             limits: watch::Sender::default(),
             stopping: watch::Sender::new(false),

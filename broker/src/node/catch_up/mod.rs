@@ -84,7 +84,7 @@ impl Task {
         if replica.leading().is_err() || replica.view.level() < level::SPECS {
             return Vec::new();
         }
-        let cluster = &replica.settings.book.config.cluster;
+        let cluster = &replica.effective_config().config.cluster;
         let mut names = directory.groups();
         names.retain(|name| {
             let group = directory.group(name).filter(|_| name != replica.name());
