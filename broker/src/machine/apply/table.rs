@@ -299,10 +299,10 @@ fn decode<C: Encoding>(bytes: Bytes) -> Result<C, DecodeError> {
 impl From<Sends> for Command {
     fn from(send: Sends) -> Self {
         match send {
-            Sends::Append(it) => Self::Append(it),
-            Sends::ManyKeys(it) => Self::AppendManyKeys(it),
-            Sends::Delayed(it) => Self::AppendDelayed(it),
-            Sends::Half(it) => Self::AppendHalf(it),
+            Sends::Append(send) => Self::Append(send),
+            Sends::ManyKeys(send) => Self::AppendManyKeys(send),
+            Sends::Delayed(send) => Self::AppendDelayed(send),
+            Sends::Half(send) => Self::AppendHalf(send),
         }
     }
 }
@@ -311,9 +311,9 @@ impl Command {
     /// The topic of a send that does not name the topic's version.
     pub(super) fn unplaced_send(&self) -> Option<&Topic> {
         match self {
-            Self::Append(it) | Self::AppendManyKeys(AppendManyKeys(it)) => Some(&it.topic),
-            Self::AppendDelayed(it) => Some(&it.topic),
-            Self::AppendHalf(it) => Some(&it.topic),
+            Self::Append(send) | Self::AppendManyKeys(AppendManyKeys(send)) => Some(&send.topic),
+            Self::AppendDelayed(send) => Some(&send.topic),
+            Self::AppendHalf(send) => Some(&send.topic),
             _ => None,
         }
     }

@@ -54,17 +54,19 @@ mod tag {
 impl Sends {
     pub(crate) fn topic(&self) -> &Topic {
         match self {
-            Self::Append(it) | Self::ManyKeys(AppendManyKeys(it)) => &it.topic,
-            Self::Delayed(it) => &it.topic,
-            Self::Half(it) => &it.topic,
+            Self::Append(send) | Self::ManyKeys(AppendManyKeys(send)) => &send.topic,
+            Self::Delayed(send) => &send.topic,
+            Self::Half(send) => &send.topic,
         }
     }
 
     pub(crate) fn messages(&self) -> Vec<&NewMessage> {
         match self {
-            Self::Append(it) | Self::ManyKeys(AppendManyKeys(it)) => it.messages.iter().collect(),
-            Self::Delayed(it) => it.messages.iter().map(|delayed| &delayed.message).collect(),
-            Self::Half(it) => vec![&it.message],
+            Self::Append(send) | Self::ManyKeys(AppendManyKeys(send)) => {
+                send.messages.iter().collect()
+            }
+            Self::Delayed(send) => send.messages.iter().map(|delayed| &delayed.message).collect(),
+            Self::Half(send) => vec![&send.message],
         }
     }
 
@@ -79,12 +81,12 @@ impl Sends {
             messages: pick(&append.messages, positions),
         };
         match self {
-            Self::Append(it) => Self::Append(append(it, positions)),
-            Self::ManyKeys(it) => Self::ManyKeys(AppendManyKeys(append(&it.0, positions))),
-            Self::Delayed(it) => Self::Delayed(AppendDelayed {
-                topic: it.topic.clone(),
-                queue: it.queue,
-                messages: pick(&it.messages, positions),
+            Self::Append(send) => Self::Append(append(send, positions)),
+            Self::ManyKeys(send) => Self::ManyKeys(AppendManyKeys(append(&send.0, positions))),
+            Self::Delayed(send) => Self::Delayed(AppendDelayed {
+                topic: send.topic.clone(),
+                queue: send.queue,
+                messages: pick(&send.messages, positions),
             }),
             Self::Half(_) => self.clone(),
         }

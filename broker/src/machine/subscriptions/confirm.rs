@@ -21,8 +21,8 @@ impl InFlightApplier<'_> {
         let subscription = self.subscriptions.get(group, topic).into_iter();
         let held: Vec<_> = subscription
             .flat_map(|subscription| subscription.in_flight.unrenewed_of(client))
-            .filter(|(.., it)| {
-                [&c.received, &c.in_use].iter().any(|ids| ids.contains(&it.delivery.id))
+            .filter(|(.., record)| {
+                [&c.received, &c.in_use].iter().any(|ids| ids.contains(&record.delivery.id))
             })
             .map(|(queue, offset, _)| InFlightKey { group, topic, queue, offset })
             .collect();

@@ -184,8 +184,13 @@ impl Subscriptions {
         self.get_or_add(group, topic).since = Some(since);
     }
 
-    pub(crate) fn put_finished(&mut self, group: ConsumerGroupId, topic: TopicId, it: Finished) {
-        self.get_or_add(group, topic).finished = Some(it);
+    pub(crate) fn put_finished(
+        &mut self,
+        group: ConsumerGroupId,
+        topic: TopicId,
+        finished: Finished,
+    ) {
+        self.get_or_add(group, topic).finished = Some(finished);
     }
 
     pub(crate) fn records_of(&self, group: ConsumerGroupId) -> usize {

@@ -29,8 +29,8 @@ pub(crate) fn load(kv: &dyn Kv) -> Result<Resent, Error> {
     let mut all = Resent::new();
     kv.scan(Family::State, &[RESENT], &[RESENT + 1], &mut |key, _| {
         let fields = <&[u8; 16]>::try_from(&key[1..]);
-        let mut it = &fields.map_err(|_| corrupt("resent", "key has a wrong length", key))?[..];
-        all.insert((TopicId(it.get_u32()), QueueId(it.get_u32()), QueueOffset(it.get_u64())));
+        let mut rest = &fields.map_err(|_| corrupt("resent", "key has a wrong length", key))?[..];
+        all.insert((TopicId(rest.get_u32()), QueueId(rest.get_u32()), QueueOffset(rest.get_u64())));
         Ok(ControlFlow::Continue(()))
     })?;
     Ok(all)
