@@ -146,13 +146,15 @@ impl Subcommand for Command {
     }
 
     fn has_subcommand(name: &str) -> bool {
-        Current::has_subcommand(name) && NAMES.iter().any(|it| it.eq_ignore_ascii_case(name))
+        Current::has_subcommand(name) && NAMES.iter().any(|known| known.eq_ignore_ascii_case(name))
     }
 }
 
 fn with_released(parent: clap::Command, add: fn(clap::Command) -> clap::Command) -> clap::Command {
     let all = add(clap::Command::new("mqadmin"));
-    parent.subcommands(all.get_subcommands().filter(|it| Command::has_subcommand(it.get_name())))
+    parent.subcommands(
+        all.get_subcommands().filter(|command| Command::has_subcommand(command.get_name())),
+    )
 }
 
 #[cfg(test)]

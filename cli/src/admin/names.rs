@@ -79,7 +79,7 @@ impl Names {
         for group in &self.groups {
             if finds_nothing(session, Lookup::of_group(group)).await {
                 let known = consumer_group::groups(session).await.unwrap_or_default();
-                let known = known.iter().map(|it| it.group.as_str());
+                let known = known.iter().map(|config| config.group.as_str());
                 return Some(missing("consumer group", group.as_str(), known));
             }
         }
@@ -111,18 +111,19 @@ async fn finds_nothing(session: &Session, lookups: Vec<Lookup>) -> bool {
                 let request = DescribeTopicRequest { topic: name.to_string() };
                 let call =
                     session.call(request, |mut c, r| async move { c.describe_topic(r).await });
-                call.await
-                    .is_ok_and(|it| matches!(Failure::of(it.error), Err(Failure::Rejected(_))))
+                call.await.is_ok_and(|response| {
+                    matches!(Failure::of(response.error), Err(Failure::Rejected(_)))
+                })
             }
             Lookup::Settings(group) => {
-                consumer_group::find(session, &group).await.is_ok_and(|it| it.is_none())
+                consumer_group::find(session, &group).await.is_ok_and(|config| config.is_none())
             }
             Lookup::Offsets(group) => consumer_group::queues(session, group.as_str(), None)
                 .await
-                .is_ok_and(|it| it.is_empty()),
-            Lookup::Members(group) => connections(session)
-                .await
-                .is_ok_and(|it| it.connections.iter().all(|c| c.group != group.as_str())),
+                .is_ok_and(|queues| queues.is_empty()),
+            Lookup::Members(group) => connections(session).await.is_ok_and(|response| {
+                response.connections.iter().all(|c| c.group != group.as_str())
+            }),
         };
         if !is_empty {
             return false;

@@ -115,7 +115,7 @@ impl Scope {
             }
             let points = points
                 .iter()
-                .map(|it| json!({"earliest_ms": it.start().0, "latest_ms": it.end().0}));
+                .map(|range| json!({"earliest_ms": range.start().0, "latest_ms": range.end().0}));
             listed.push(json!({
                 "broker": broker,
                 "backup_id": id,
@@ -160,7 +160,7 @@ impl Scope {
         if let Some(dir) = self.from.backup_directory().filter(|_| self.backup_id.is_none()) {
             let (broker, verified) = verify_directory(&dir, &mut report)?;
             ensure!(
-                self.broker.as_ref().is_none_or(|it| it.as_str() == broker),
+                self.broker.as_ref().is_none_or(|wanted| wanted.as_str() == broker),
                 "it is a backup of {broker}"
             );
             results.push((broker, String::new(), verified));

@@ -35,7 +35,9 @@ impl Comparisons {
                 _ => status,
             })
         });
-        let groups = response.await.and_then(|it| Failure::of(it.error).map(|()| it.groups));
+        let groups = response
+            .await
+            .and_then(|response| Failure::of(response.error).map(|()| response.groups));
         Self(groups.map_err(|failure| match failure {
             Failure::Rejected(why) | Failure::NotDone(why) | Failure::Unknown(why) => why,
         }))
@@ -65,14 +67,17 @@ impl Comparisons {
         match (&self.0, self.replica(broker, node_id)) {
             (Err(why), _) => Some(why.clone()),
             (Ok(_), None) => Some("it was not asked".to_owned()),
-            (Ok(_), Some(replica)) => Some(replica.problem.clone()).filter(|it| !it.is_empty()),
+            (Ok(_), Some(replica)) => {
+                Some(replica.problem.clone()).filter(|problem| !problem.is_empty())
+            }
         }
     }
 
     pub(super) fn differences_json(&self, broker: &str) -> Value {
         let to_json = |difference: &ReplicaDifference| {
             let values = difference.values.iter();
-            let values = values.map(|it| json!({ "value": it.value, "node_ids": it.node_ids }));
+            let values = values
+                .map(|variant| json!({ "value": variant.value, "node_ids": variant.node_ids }));
             let setting = Some(&difference.setting).filter(|key| !key.is_empty());
             json!({ "setting": setting, "values": values.collect::<Value>() })
         };
@@ -94,7 +99,7 @@ impl Comparisons {
                 lines.push(format!("warning: {broker}: {}", differences::describe(difference)));
             }
             let mut unknown = BTreeMap::<&str, Vec<u64>>::new();
-            for replica in group.replicas.iter().filter(|it| !it.problem.is_empty()) {
+            for replica in group.replicas.iter().filter(|replica| !replica.problem.is_empty()) {
                 unknown.entry(&replica.problem).or_default().push(replica.node_id);
             }
             for (problem, ids) in unknown {

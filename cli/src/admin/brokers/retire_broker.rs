@@ -84,7 +84,7 @@ impl Retire {
                 RetireTopic { topic: topic.clone(), broker_name: broker.clone(), force: false };
             change::change(session, Change::RetireTopic(retire)).await?;
         }
-        let deleted: u64 = history.iter().map(|it| it.count).sum();
+        let deleted: u64 = history.iter().map(|kept| kept.count).sum();
         let json = json!({
             "broker": broker, "retired": true, "removed": removed, "pending": [], "deleted_messages": deleted,
         });
@@ -101,8 +101,9 @@ impl Retire {
 }
 
 fn history_warning(broker: &str, history: &[Pending]) -> String {
-    let messages: u64 = history.iter().map(|it| it.count).sum();
-    let topics: Vec<_> = history.iter().map(|it| format!("{} of {}", it.count, it.topic)).collect();
+    let messages: u64 = history.iter().map(|kept| kept.count).sum();
+    let topics: Vec<_> =
+        history.iter().map(|kept| format!("{} of {}", kept.count, kept.topic)).collect();
     format!(
         "retiring {broker} deletes {messages} messages that could be replayed until they expire ({}); --keepHistory waits for that",
         topics.join(", ")
@@ -127,14 +128,15 @@ async fn list_pending(session: &Session, broker: &str) -> Result<ListPendingResp
 async fn topics_of(session: &Session, broker: &str) -> Result<Vec<String>, Failure> {
     let hosted = queue_counts::list(session, "").await?.into_iter();
     let mut names: Vec<_> =
-        hosted.filter(|it| it.broker_name == broker).map(|it| it.topic).collect();
+        hosted.filter(|config| config.broker_name == broker).map(|config| config.topic).collect();
     for info in topic::topics(session).await? {
         if info.placement.iter().any(|placement| placement.broker_name == broker) {
             names.push(topic::name(&info).to_owned());
         }
     }
     names.sort_by_cached_key(|name| {
-        let kind = name.parse::<Topic>().ok().map(|it| (is_internal(&it), it.is_dead_letters()));
+        let kind =
+            name.parse::<Topic>().ok().map(|topic| (is_internal(&topic), topic.is_dead_letters()));
         (kind, name.clone())
     });
     names.dedup();
@@ -144,11 +146,11 @@ async fn topics_of(session: &Session, broker: &str) -> Result<Vec<String>, Failu
 fn waiting(broker: &str, pending: &[Pending]) -> Report {
     let mut rows = Rows::new(["topic", "waiting for"]);
     let mut listed = Vec::new();
-    for it in pending {
-        rows.push([it.topic.clone(), it.to_string()]);
-        let kind = it.kind().as_str_name().to_lowercase();
+    for entry in pending {
+        rows.push([entry.topic.clone(), entry.to_string()]);
+        let kind = entry.kind().as_str_name().to_lowercase();
         listed
-            .push(json!({ "topic": it.topic, "kind": kind, "group": it.group, "count": it.count }));
+            .push(json!({ "topic": entry.topic, "kind": kind, "group": entry.group, "count": entry.count }));
     }
     let json = json!({ "broker": broker, "retired": false, "removed": [], "pending": listed });
     Report::new(json).rows(rows).failing(format!(

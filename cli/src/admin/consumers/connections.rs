@@ -91,7 +91,7 @@ fn report(
 
 /// A classic client sends the ordinal of its RocketMQ version.
 fn version(one: &Connection) -> String {
-    let ordinal = one.version.strip_prefix("remoting ").and_then(|it| it.parse().ok());
+    let ordinal = one.version.strip_prefix("remoting ").and_then(|ordinal| ordinal.parse().ok());
     let name = ordinal.and_then(proto::remoting::version_name);
     name.map_or_else(|| one.version.clone(), |name| format!("remoting {name}"))
 }

@@ -198,7 +198,8 @@ impl Progress {
         if all.is_empty() && find(session, group).await?.is_none() {
             // Broadcasting consumers store neither.
             let clients = connections(session).await?.connections;
-            if !clients.iter().any(|it| it.group == group.as_str() && !is_producer(it)) {
+            if !clients.iter().any(|client| client.group == group.as_str() && !is_producer(client))
+            {
                 bail!(Failure::Rejected(format!("consumer group {group} does not exist")));
             }
         }
@@ -315,7 +316,7 @@ async fn lag_by_priority(
     queues: &[QueueProgress],
 ) -> BTreeMap<String, BTreeMap<u32, u64>> {
     let topics = topic::topics(session).await.unwrap_or_default();
-    let topics = topics.iter().filter(|it| topic::has_type(it, MessageType::Priority));
+    let topics = topics.iter().filter(|info| topic::has_type(info, MessageType::Priority));
     let topics: BTreeSet<_> = topics.map(topic::name).collect();
     let mut lags = BTreeMap::<_, BTreeMap<_, _>>::new();
     for queue in queues.iter().filter(|queue| topics.contains(queue.topic.as_str())) {
@@ -375,7 +376,7 @@ pub(crate) async fn all_settings(session: &Session) -> Result<Vec<Value>> {
     let mut all = groups(session).await?;
     all.sort_by(|a, b| a.group.cmp(&b.group));
     let options = group_options::list(session, "").await?;
-    let options: BTreeMap<_, _> = options.iter().map(|it| (&it.group, it)).collect();
+    let options: BTreeMap<_, _> = options.iter().map(|options| (&options.group, options)).collect();
     let settings = |config: &GroupConfig| {
         let mut json = settings_json(config);
         if let Some(options) = options.get(&config.group) {

@@ -152,7 +152,7 @@ impl Status {
 fn waiting_lines(backlog: &Backlog) -> Vec<String> {
     let line = |Blocker { delivery, message_group, waiting }: &Blocker| {
         let InFlight { topic, broker_name, queue_id, offset, client_id, .. } = delivery;
-        let of_group = message_group.as_ref().map(|it| format!(" of message group {it}"));
+        let of_group = message_group.as_ref().map(|name| format!(" of message group {name}"));
         format!(
             "{waiting} messages{} wait for offset {offset} of {topic}, {broker_name} queue {queue_id}, \
              which {client_id} holds until {} unless it is acknowledged",

@@ -130,7 +130,9 @@ async fn list(
     };
     let ListHandoversResponse { held, backlogs, error, .. } = &mut listed;
     backlogs.retain(|backlog| held.iter().any(|queue| waits_for(queue, backlog)));
-    held.retain(|queue| error.is_some() || backlogs.iter().any(|it| waits_for(queue, it)));
+    held.retain(|queue| {
+        error.is_some() || backlogs.iter().any(|backlog| waits_for(queue, backlog))
+    });
     Ok(listed)
 }
 
@@ -142,13 +144,13 @@ fn waits_for(queue: &HeldQueue, backlog: &HandoverBacklog) -> bool {
 
 fn held_rows(queues: &[HeldQueue]) -> Rows {
     let mut rows = Rows::new(["topic", "group", "broker", "queue", "unconsumed since the change"]);
-    for it in queues {
+    for queue in queues {
         rows.push([
-            it.topic.clone(),
-            it.group.clone(),
-            it.broker_name.clone(),
-            it.queue_id.to_string(),
-            it.messages.to_string(),
+            queue.topic.clone(),
+            queue.group.clone(),
+            queue.broker_name.clone(),
+            queue.queue_id.to_string(),
+            queue.messages.to_string(),
         ]);
     }
     rows
@@ -157,26 +159,26 @@ fn held_rows(queues: &[HeldQueue]) -> Rows {
 fn backlog_rows(backlogs: &[HandoverBacklog]) -> Rows {
     let mut rows =
         Rows::new(["topic", "group", "broker", "queue", "undelivered", "unacknowledged"]);
-    for it in backlogs {
+    for backlog in backlogs {
         rows.push([
-            it.topic.clone(),
-            it.group.clone(),
-            it.broker_name.clone(),
-            it.queue_id.to_string(),
-            it.undelivered.to_string(),
-            it.unacknowledged.to_string(),
+            backlog.topic.clone(),
+            backlog.group.clone(),
+            backlog.broker_name.clone(),
+            backlog.queue_id.to_string(),
+            backlog.undelivered.to_string(),
+            backlog.unacknowledged.to_string(),
         ]);
     }
     rows
 }
 
-fn held_json(it: &HeldQueue) -> Value {
-    json!({ "topic": it.topic, "group": it.group, "broker": it.broker_name, "queue": it.queue_id, "messages": it.messages })
+fn held_json(queue: &HeldQueue) -> Value {
+    json!({ "topic": queue.topic, "group": queue.group, "broker": queue.broker_name, "queue": queue.queue_id, "messages": queue.messages })
 }
 
-fn backlog_json(it: &HandoverBacklog) -> Value {
+fn backlog_json(backlog: &HandoverBacklog) -> Value {
     json!({
-        "topic": it.topic, "group": it.group, "broker": it.broker_name, "queue": it.queue_id,
-        "undelivered": it.undelivered, "unacknowledged": it.unacknowledged,
+        "topic": backlog.topic, "group": backlog.group, "broker": backlog.broker_name, "queue": backlog.queue_id,
+        "undelivered": backlog.undelivered, "unacknowledged": backlog.unacknowledged,
     })
 }

@@ -44,11 +44,12 @@ impl Backlog {
         let mut backlog = Self::default();
         let mut budget = MAX_READ;
         for queue in queues {
-            let is_here = |it: &&InFlight| {
-                (&it.topic, &it.broker_name, it.queue_id)
+            let is_here = |record: &&InFlight| {
+                (&record.topic, &record.broker_name, record.queue_id)
                     == (&queue.topic, &queue.broker_name, queue.queue_id)
             };
-            let records = in_flight.iter().filter(is_here).map(|it| (it.offset, it)).collect();
+            let records =
+                in_flight.iter().filter(is_here).map(|record| (record.offset, record)).collect();
             if queue.lasting == 0 {
                 backlog.ready += queue.ready;
                 continue;
@@ -72,7 +73,8 @@ impl Backlog {
         let mut blockers = HashMap::<Option<String>, Blocker>::new();
         let mut counted = records.values().filter(|record| is_held(record)).count() as u64;
         for stored in messages {
-            let system = stored.message.as_ref().and_then(|it| it.system_properties.as_ref());
+            let system =
+                stored.message.as_ref().and_then(|message| message.system_properties.as_ref());
             let message_group = system.and_then(|system| system.message_group.clone());
             match records.get(&stored.offset) {
                 Some(record) if is_held(record) => {
@@ -85,13 +87,14 @@ impl Backlog {
                 _ => {
                     *blockers
                         .get_mut(&message_group)
-                        .map_or(&mut self.ready, |it| &mut it.waiting) += 1;
+                        .map_or(&mut self.ready, |blocker| &mut blocker.waiting) += 1;
                     counted += 1;
                 }
             }
         }
         self.unknown += (queue.ready + queue.lasting).saturating_sub(counted);
-        let mut blockers: Vec<_> = blockers.into_values().filter(|it| it.waiting > 0).collect();
+        let mut blockers: Vec<_> =
+            blockers.into_values().filter(|blocker| blocker.waiting > 0).collect();
         blockers.sort_by_key(|blocker| blocker.delivery.offset);
         self.blockers.extend(blockers);
     }
@@ -119,7 +122,7 @@ async fn read(
     while *budget > 0 {
         let page = scan::page(session, request.clone()).await?;
         *budget = budget.saturating_sub(page.messages.len().max(1) as u64);
-        for mut stored in page.messages.into_iter().filter_map(|it| it.stored) {
+        for mut stored in page.messages.into_iter().filter_map(|entry| entry.stored) {
             stored.message.iter_mut().for_each(|message| message.body = Default::default());
             messages.push(stored);
         }

@@ -147,8 +147,8 @@ async fn reset(
     let progress = progress.unwrap_or_default();
     if let Some((ask, question)) = ask.filter(|(ask, _)| !ask.is_given()) {
         let queues = preview(session, &request, &progress).await;
-        let effect =
-            queues.map(|it| format!(", which {}", in_words(Effect::of_all(&it, &progress))));
+        let effect = queues
+            .map(|resets| format!(", which {}", in_words(Effect::of_all(&resets, &progress))));
         ask.get(&format!("{question} to {}{}", target(&request), effect.unwrap_or_default()))?;
     }
     let response =

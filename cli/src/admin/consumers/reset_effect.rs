@@ -33,13 +33,14 @@ impl Effect {
     pub(super) fn of(reset: &QueueReset, progress: &[QueueProgress]) -> Self {
         let QueueReset { from_offset: from, to_offset: to, .. } = *reset;
         let progress = progress_of(progress, &reset.broker_name, reset.queue_id);
-        let (next, unacknowledged) = match progress.filter(|it| it.committed_offset == from) {
-            Some(it) => {
-                let undelivered = it.max_offset.saturating_sub(it.next_offset);
-                (it.next_offset, (it.ready + it.lasting).saturating_sub(undelivered))
-            }
-            None => (from, 0),
-        };
+        let (next, unacknowledged) =
+            match progress.filter(|progress| progress.committed_offset == from) {
+                Some(queue) => {
+                    let undelivered = queue.max_offset.saturating_sub(queue.next_offset);
+                    (queue.next_offset, (queue.ready + queue.lasting).saturating_sub(undelivered))
+                }
+                None => (from, 0),
+            };
         // Messages that a rollout has set aside lie below `from`. Only a reset to the end skips them.
         let set_aside = unacknowledged.saturating_sub(next.saturating_sub(from));
         let unacknowledged = unacknowledged - set_aside;
@@ -61,7 +62,7 @@ impl Effect {
 }
 
 fn progress_of<'a>(all: &'a [QueueProgress], broker: &str, id: u32) -> Option<&'a QueueProgress> {
-    all.iter().find(|it| it.broker_name == broker && it.queue_id == id)
+    all.iter().find(|progress| progress.broker_name == broker && progress.queue_id == id)
 }
 
 /// What the reset would do now.
@@ -87,9 +88,9 @@ pub(super) async fn preview(
     let resets = queues.into_iter().map(|queue| async move {
         let before = progress_of(progress, &queue.broker_name, queue.queue_id);
         Ok(QueueReset {
-            from_offset: before.map_or(queue.min_offset, |it| it.committed_offset),
+            from_offset: before.map_or(queue.min_offset, |before| before.committed_offset),
             to_offset: new_offset(session, request, &queue).await?,
-            ended: before.map_or(0, |it| it.in_flight.try_into().unwrap_or(u32::MAX)),
+            ended: before.map_or(0, |before| before.in_flight.try_into().unwrap_or(u32::MAX)),
             queue_id: queue.queue_id,
             broker_name: queue.broker_name,
         })

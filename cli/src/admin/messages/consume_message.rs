@@ -188,7 +188,7 @@ impl Consume {
                 Err(Failure::NotDone(why)) if is_tier_failure(&why) => bail!(Failure::NotDone(why)),
                 // A consumer need not have the right to query.
                 Err(_) => break,
-                Ok(response) => response.messages.iter().any(|it| it.log_offset == 0),
+                Ok(response) => response.messages.iter().any(|message| message.log_offset == 0),
             };
         }
         Ok(awaits)

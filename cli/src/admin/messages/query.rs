@@ -286,7 +286,8 @@ impl Print {
     ) -> Result<QueryMessagesResponse, Failure> {
         let mut found = query(session, request.clone()).await?;
         found.messages.retain(|stored| {
-            let system = stored.message.as_ref().and_then(|it| it.system_properties.as_ref());
+            let system =
+                stored.message.as_ref().and_then(|message| message.system_properties.as_ref());
             self.tags.matches(system.and_then(|system| system.tag.as_deref()))
         });
         Ok(found)
@@ -319,7 +320,9 @@ impl Print {
         }
         counter.finish_and_clear();
         found.messages.truncate(max);
-        found.messages.sort_by_key(|it| (it.broker_name.clone(), it.queue_id, it.offset));
+        found
+            .messages
+            .sort_by_key(|stored| (stored.broker_name.clone(), stored.queue_id, stored.offset));
         Ok(found)
     }
 }

@@ -62,7 +62,11 @@ impl Resend {
             session.call(request, |mut c, r| async move { c.resend_message(r).await }).await?.error
         };
         Failure::of(error)?;
-        let id = stored.message.and_then(|it| it.system_properties).unwrap_or_default().message_id;
+        let id = stored
+            .message
+            .and_then(|message| message.system_properties)
+            .unwrap_or_default()
+            .message_id;
         let line = format!("message {id} resent to {group}");
         let json = json!({
             "group": group.as_str(), "topic": topic.as_str(), "id": id, "broker": stored.broker_name,
@@ -86,8 +90,8 @@ impl Resend {
         }
         let mut messages = found.response.messages;
         if let [_, _, ..] = messages[..] {
-            let place = |it: &StoredMessage| {
-                format!("-b {} -q {} -o {}", it.broker_name, it.queue_id, it.offset)
+            let place = |stored: &StoredMessage| {
+                format!("-b {} -q {} -o {}", stored.broker_name, stored.queue_id, stored.offset)
             };
             let places = messages.iter().map(place).collect::<Vec<_>>().join(", or ");
             bail!("{} messages have this id; choose one with {places}", messages.len());

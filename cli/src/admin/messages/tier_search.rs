@@ -84,10 +84,11 @@ impl Found {
         }
         counter.finish_and_clear();
         let messages = &mut self.response.messages;
-        let place =
-            |it: &StoredMessage| (it.stored_ms, it.broker_name.clone(), it.queue_id, it.offset);
-        messages.sort_by_key(|it| std::cmp::Reverse(place(it)));
-        messages.dedup_by_key(|it| place(it));
+        let place = |stored: &StoredMessage| {
+            (stored.stored_ms, stored.broker_name.clone(), stored.queue_id, stored.offset)
+        };
+        messages.sort_by_key(|stored| std::cmp::Reverse(place(stored)));
+        messages.dedup_by_key(|stored| place(stored));
         let max = query.max as usize;
         let is_cut = max > 0 && messages.len() > max;
         self.response.truncated = has_more || is_cut || self.problem.is_some();

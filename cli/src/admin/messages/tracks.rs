@@ -55,7 +55,7 @@ pub(super) async fn read(
 
 impl Track {
     fn new(track: MessageTrack, retries: &[RetryTrack]) -> Self {
-        let Some(retry) = retries.iter().find(|it| it.group == track.group) else {
+        let Some(retry) = retries.iter().find(|retry| retry.group == track.group) else {
             let state = match track.state() {
                 State::Consumed => "CONSUMED",
                 State::InFlight => "IN_FLIGHT",
@@ -73,13 +73,13 @@ impl Track {
     }
 
     pub(super) fn json(&self) -> Value {
-        let it = &self.fields;
-        let mut json = json!({ "group": it.group, "state": self.state });
+        let fields = &self.fields;
+        let mut json = json!({ "group": fields.group, "state": self.state });
         let numbers = [
-            ("since_ms", it.since_ms),
-            ("due_ms", it.due_ms),
-            ("attempt", it.attempt.into()),
-            ("done_ms", it.done_ms),
+            ("since_ms", fields.since_ms),
+            ("due_ms", fields.due_ms),
+            ("attempt", fields.attempt.into()),
+            ("done_ms", fields.done_ms),
         ];
         for (name, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
             json[name] = number.into();
@@ -91,10 +91,10 @@ impl Track {
 pub(super) fn rows(tracks: &[Track]) -> Rows {
     let header = ["group", "state", "attempt", "since (UTC)", "due (UTC)", "done (UTC)"];
     let mut rows = Rows::new(header.map(heading));
-    for Track { state, fields: it } in tracks {
-        let attempt = if it.attempt == 0 { "-".to_owned() } else { it.attempt.to_string() };
-        let [since, due, done] = [it.since_ms, it.due_ms, it.done_ms].map(format_time);
-        rows.push([it.group.clone(), (*state).to_owned(), attempt, since, due, done]);
+    for Track { state, fields } in tracks {
+        let attempt = if fields.attempt == 0 { "-".to_owned() } else { fields.attempt.to_string() };
+        let [since, due, done] = [fields.since_ms, fields.due_ms, fields.done_ms].map(format_time);
+        rows.push([fields.group.clone(), (*state).to_owned(), attempt, since, due, done]);
     }
     rows
 }

@@ -65,7 +65,7 @@ impl Export {
 async fn add_deduplication(session: &Session, all: &mut Value) -> Result<()> {
     let hosts = queue_counts::list(session, "").await?.into_iter();
     let by_name: BTreeMap<_, _> =
-        hosts.filter_map(|it| Some((it.topic, it.keys?.deduplication?))).collect();
+        hosts.filter_map(|host| Some((host.topic, host.keys?.deduplication?))).collect();
     for entry in all["topics"].as_array_mut().into_iter().flatten() {
         if let Some(settings) = entry["name"].as_str().and_then(|name| by_name.get(name)) {
             entry["dedup"] = dedup::as_json(settings);
@@ -87,8 +87,12 @@ async fn add_attributes(session: &Session, all: &mut Value) -> Result<()> {
     for (kind, list, key) in
         [(LimitedKind::Topic, "topics", "name"), (LimitedKind::Group, "groups", "group")]
     {
-        let set = listed.attributes.iter().filter(|it| it.kind() == kind && !it.values.is_empty());
-        let by_name: BTreeMap<_, _> = set.map(|it| (it.name.as_str(), &it.values)).collect();
+        let set = listed
+            .attributes
+            .iter()
+            .filter(|attribute| attribute.kind() == kind && !attribute.values.is_empty());
+        let by_name: BTreeMap<_, _> =
+            set.map(|attribute| (attribute.name.as_str(), &attribute.values)).collect();
         for entry in all[list].as_array_mut().into_iter().flatten() {
             if let Some(values) = entry[key].as_str().and_then(|name| by_name.get(name)) {
                 entry["attributes"] = json!(BTreeMap::from_iter(*values));

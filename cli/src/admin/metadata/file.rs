@@ -61,7 +61,7 @@ impl Metadata {
             let mut options = GroupOptions::default();
             group.clone_into(&mut options.group);
             [options.broadcast_disabled, options.notify_disabled, options.retries_disabled] =
-                enabled.map(|it| it == Some(false));
+                enabled.map(|flag| flag == Some(false));
             [options.pop_topics, options.pull_topics] = modes;
             self.group_options.insert(group.to_owned(), options);
         }
@@ -83,13 +83,14 @@ impl Metadata {
     pub(crate) fn place(&mut self, brokers: &[String]) -> Result<()> {
         let divisor = if self.per_broker { 1 } else { u32::try_from(brokers.len())? };
         for ImportedTopic { config, placement, .. } in &mut self.topics {
-            if placement.is_empty() || placement.iter().any(|it| !brokers.contains(&it.broker_name))
+            if placement.is_empty()
+                || placement.iter().any(|share| !brokers.contains(&share.broker_name))
             {
                 let queues = config.queues.div_ceil(divisor);
                 let share = |name: &String| Placement { broker_name: name.clone(), queues };
                 *placement = brokers.iter().map(share).collect();
             }
-            config.queues = placement.iter().map(|it| it.queues).max().unwrap_or_default();
+            config.queues = placement.iter().map(|share| share.queues).max().unwrap_or_default();
         }
         Ok(())
     }

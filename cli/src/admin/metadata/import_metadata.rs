@@ -125,7 +125,7 @@ fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
     if !file.system.is_empty() {
         report = report.line(format!("system topics and groups skipped: {}", file.system.len()));
     }
-    let count = |all: &[Status], status| all.iter().filter(|it| **it == status).count();
+    let count = |all: &[Status], status| all.iter().filter(|other| **other == status).count();
     let differing = count(&plan.topics, Status::Differs) + count(&plan.groups, Status::Differs);
     if differing > 0 {
         report = report.line(format!(

@@ -66,7 +66,7 @@ impl Plan {
         let mut plan = Self::default();
         let specs = Specs::read(session).await?;
         let known = topic::topics(session).await?;
-        let known: BTreeMap<_, _> = known.iter().map(|it| (topic::name(it), it)).collect();
+        let known: BTreeMap<_, _> = known.iter().map(|info| (topic::name(info), info)).collect();
         for wanted in &file.topics {
             let name = wanted.config.topic.as_str();
             match known.get(name).zip(specs.topics.get(name)) {
@@ -75,7 +75,7 @@ impl Plan {
             }
         }
         let known = consumer_group::groups(session).await?;
-        let known: BTreeMap<_, _> = known.iter().map(|it| (&it.group, it)).collect();
+        let known: BTreeMap<_, _> = known.iter().map(|options| (&options.group, options)).collect();
         for wanted in &file.groups {
             let old = known.get(&wanted.group).copied().zip(specs.groups.get(&wanted.group));
             plan.group(&file.group_spec(wanted), old);
@@ -83,7 +83,10 @@ impl Plan {
         if !file.quotas.is_empty() {
             let known = quotas::list(session).await?;
             for wanted in &file.quotas {
-                if !known.iter().any(|it| (it.kind, &it.name) == (wanted.kind, &wanted.name)) {
+                if !known
+                    .iter()
+                    .any(|quota| (quota.kind, &quota.name) == (wanted.kind, &wanted.name))
+                {
                     let step = Step::Change(Change::PutQuota(wanted.clone()));
                     plan.steps.push((format!("the quota of {}", wanted.name), step));
                 }
@@ -125,9 +128,11 @@ impl Plan {
             return self.groups.push(Status::New);
         };
         // RocketMQ's files have no request modes, and no file has the informational fields.
-        let differs = differences(&group_settings(old), &group_settings(wanted)).iter().any(|it| {
-            it.new.is_some() || !(it.key == "informational" || it.key.starts_with("request_modes."))
-        });
+        let differs =
+            differences(&group_settings(old), &group_settings(wanted)).iter().any(|change| {
+                change.new.is_some()
+                    || !(change.key == "informational" || change.key.starts_with("request_modes."))
+            });
         self.groups.push(if differs { Status::Differs } else { Status::Same });
     }
 
@@ -155,7 +160,7 @@ fn compare_topic(
         && file
             .deduplication
             .get(&config.topic)
-            .is_none_or(|it| dedup::of_spec(spec).as_ref() == Some(it))
+            .is_none_or(|settings| dedup::of_spec(spec).as_ref() == Some(settings))
         && (*bytes == 0 || old.retention_bytes == *bytes)
         && spec.attributes == file.attributes_of(LimitedKind::Topic, &config.topic);
     if is_same { Status::Same } else { Status::Differs }

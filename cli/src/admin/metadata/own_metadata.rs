@@ -131,9 +131,10 @@ impl Metadata {
         }
         // A broker group without queues only drains.
         let shares = entry.placement.into_iter().filter(|share| share.queues > 0);
-        let placement: Vec<_> =
-            shares.map(|it| Placement { broker_name: it.broker, queues: it.queues }).collect();
-        let sum = placement.iter().fold(0, |sum: u32, it| sum.saturating_add(it.queues));
+        let placement: Vec<_> = shares
+            .map(|share| Placement { broker_name: share.broker, queues: share.queues })
+            .collect();
+        let sum = placement.iter().fold(0, |sum: u32, share| sum.saturating_add(share.queues));
         let queues = if sum > 0 { sum } else { entry.queues_per_broker };
         if queues == 0 {
             self.not_imported.push(format!("topic {name}: it has no queues"));
@@ -177,7 +178,11 @@ impl Metadata {
             entry.notify_consumer_ids_changed_enable,
             entry.retry_enable,
         ];
-        entry.pop_topics.iter().chain(&entry.pull_topics).try_for_each(|it| Topic::check(it))?;
+        entry
+            .pop_topics
+            .iter()
+            .chain(&entry.pull_topics)
+            .try_for_each(|name| Topic::check(name))?;
         self.add_group_options(&entry.group, enabled, [entry.pop_topics, entry.pull_topics]);
         self.groups.push(GroupConfig {
             group: entry.group,

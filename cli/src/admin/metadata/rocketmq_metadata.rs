@@ -304,7 +304,7 @@ mod tests {
             (r#""retryQueueNums":1"#, r#""retryQueueNums":4"#, "retryQueueNums 4"),
         ] {
             let notes = edited(from, to).unwrap().not_imported;
-            assert!(notes.iter().any(|it| it.contains(note)), "{to}: {notes:?}");
+            assert!(notes.iter().any(|text| text.contains(note)), "{to}: {notes:?}");
         }
         assert!(Metadata::of_rocketmq(SAMPLE).unwrap().not_imported.is_empty());
     }
@@ -313,9 +313,14 @@ mod tests {
     fn a_group_that_may_not_broadcast_keeps_that_option() {
         assert!(Metadata::of_rocketmq(SAMPLE).unwrap().group_options.is_empty());
         let file = edited(r#"BroadcastEnable":true"#, r#"BroadcastEnable":false"#).unwrap();
-        let disabled =
-            file.group_options.values().filter(|it| it.broadcast_disabled && !it.retries_disabled);
-        assert_eq!(disabled.map(|it| it.group.as_str()).collect::<Vec<_>>(), ["audit", "billing"]);
+        let disabled = file
+            .group_options
+            .values()
+            .filter(|options| options.broadcast_disabled && !options.retries_disabled);
+        assert_eq!(
+            disabled.map(|options| options.group.as_str()).collect::<Vec<_>>(),
+            ["audit", "billing"]
+        );
     }
 
     #[test]

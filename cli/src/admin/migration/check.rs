@@ -101,7 +101,9 @@ pub(super) async fn run(
         );
     }
     for broker in sources.values() {
-        for reason in old.pullers(broker).await?.iter().filter_map(|it| it.info.as_ref().err()) {
+        for reason in
+            old.pullers(broker).await?.iter().filter_map(|puller| puller.info.as_ref().err())
+        {
             check.note(
                 "clients",
                 format!(
@@ -163,7 +165,7 @@ impl Check {
         }
         for source in &topic.sources {
             let is_lite =
-                source.config.attributes.get("message.type").is_some_and(|it| it == "LITE");
+                source.config.attributes.get("message.type").is_some_and(|kind| kind == "LITE");
             if is_lite || source.broker.is_static(topic.name) {
                 self.block("topics", "static and lite topics move only by the cut-over");
             }
@@ -196,7 +198,7 @@ impl Check {
                     || group
                         .running_info(topic.old.client, member)
                         .await
-                        .is_ok_and(|it| it.pops())),
+                        .is_ok_and(|info| info.pops())),
             };
             if let Err(error) = &pops {
                 self.block("clients", format!("cannot tell whether group {name} pops: {error}"));
@@ -247,7 +249,7 @@ impl Check {
         for Member { client_id, language, version } in self.clients.clone() {
             versions.entry((language, version)).or_default().insert(client_id);
         }
-        let has_vip = ours.get("remoting.vip").is_some_and(|it| it == "true");
+        let has_vip = ours.get("remoting.vip").is_some_and(|value| value == "true");
         for ((language, version), ids) in versions {
             let name = match (language.as_str(), version.saturating_sub(JAVA_4_0_0) / 2) {
                 ("JAVA", nth @ 0..) => {
@@ -316,7 +318,9 @@ impl Check {
                     "access",
                     "secret keys and policies are not compared; a Deny always wins here",
                 );
-                if let Some(cluster) = ours.get("cluster").filter(|it| **it != broker.cluster) {
+                if let Some(cluster) =
+                    ours.get("cluster").filter(|cluster| **cluster != broker.cluster)
+                {
                     self.note("access", format!("consumers that reply to requests need Pub on {cluster}{REPLY_SUFFIX} here"));
                 }
                 if broker.topics().contains_key(TRACE_TOPIC) {
@@ -350,7 +354,8 @@ impl Check {
         for user in
             listed.as_array().or(listed["plainAccessConfigs"].as_array()).into_iter().flatten()
         {
-            has_whitelist |= user["whiteRemoteAddress"].as_str().is_some_and(|it| !it.is_empty());
+            has_whitelist |=
+                user["whiteRemoteAddress"].as_str().is_some_and(|address| !address.is_empty());
             let name = user["username"].as_str().or(user["accessKey"].as_str()).unwrap_or_default();
             if !ours.contains(name) && user["userStatus"] != "disable" {
                 self.block(
@@ -370,7 +375,7 @@ mod tests {
     use super::*;
 
     fn findings(check: &Check) -> Vec<(bool, &str)> {
-        check.findings.iter().map(|it| (it.blocks, it.text.as_str())).collect()
+        check.findings.iter().map(|finding| (finding.blocks, finding.text.as_str())).collect()
     }
 
     #[test]

@@ -168,7 +168,7 @@ impl MoveTopic {
         let (topics, mut status) = self.describe(&names, old, new).await;
         status.findings =
             check::run(new.session, target, old, &topics, &mut Cache::default()).await?;
-        Ok(match status.findings.iter().filter(|it| it.blocks).count() {
+        Ok(match status.findings.iter().filter(|finding| finding.blocks).count() {
             0 => status.report(),
             count => status.report().failing(format!("blockers found: {count}")),
         })
@@ -242,8 +242,8 @@ impl MoveTopic {
             && !self.force
             && !self.ignore_check
             && (names.is_empty()
-                || names.iter().any(|it| new.record(it).stage() == Stage::NotStarted))
-            && !names.iter().any(|it| new.record(it).is_in_hold_stage())
+                || names.iter().any(|name| new.record(name).stage() == Stage::NotStarted))
+            && !names.iter().any(|name| new.record(name).is_in_hold_stage())
     }
 
     async fn move_to(
@@ -275,11 +275,12 @@ impl MoveTopic {
         let mut moving: BTreeMap<_, _> = status
             .topics
             .iter()
-            .map(|(name, it)| (name.clone(), Progress::new(it.record.stage())))
+            .map(|(name, topic)| (name.clone(), Progress::new(topic.record.stage())))
             .collect();
-        for blocker in status.findings.iter().filter(|it| it.blocks && !self.ignore_check) {
-            let blocked = status.topics.iter_mut().filter(|(name, it)| {
-                it.record.stage() == Stage::NotStarted
+        for blocker in status.findings.iter().filter(|finding| finding.blocks && !self.ignore_check)
+        {
+            let blocked = status.topics.iter_mut().filter(|(name, state)| {
+                state.record.stage() == Stage::NotStarted
                     && blocker.topic.as_ref().is_none_or(|topic| topic == *name)
             });
             for (name, topic) in blocked {
@@ -324,7 +325,8 @@ impl MoveTopic {
         if !self.all || self.action != Action::Rollback {
             known.extend(old.user_topics());
         }
-        let note = old.unknown_brokers().first().map(|it| format!(" ({it})")).unwrap_or_default();
+        let note =
+            old.unknown_brokers().first().map(|reason| format!(" ({reason})")).unwrap_or_default();
         if let Some(name) = self.topics.iter().find(|name| !known.contains(*name)) {
             bail!(Failure::Rejected(format!("RocketMQ has no application topic {name:?}{note}")));
         }

@@ -47,7 +47,8 @@ impl Topic<'_> {
                 }
             } else if side == Side::RocketMq {
                 let offsets = queues.keys().filter_map(|queue| {
-                    let source = self.sources.iter().find(|it| it.broker.name == queue.0)?;
+                    let source =
+                        self.sources.iter().find(|source| source.broker.name == queue.0)?;
                     Some((queue.clone(), source.broker.committed(name, self.name, queue.1)?))
                 });
                 let note = match members {
@@ -64,13 +65,17 @@ impl Topic<'_> {
         let mut lagging = BTreeSet::new();
         for host in self.hosts.iter().filter(|_| side == Side::RaftMq) {
             has_groups |= !host.subscriptions.is_empty();
-            for it in self.new.pending(&host.broker_name, self.name).await? {
-                let is_awaited = !it.group.is_empty() && !self.skipped.contains(&it.group);
-                if it.kind() == Kind::Unconsumed && is_awaited && lagging.insert(it.group.clone()) {
-                    let offsets = self.new.committed(&it.group, self.name).await?;
+            for pending in self.new.pending(&host.broker_name, self.name).await? {
+                let is_awaited =
+                    !pending.group.is_empty() && !self.skipped.contains(&pending.group);
+                if pending.kind() == Kind::Unconsumed
+                    && is_awaited
+                    && lagging.insert(pending.group.clone())
+                {
+                    let offsets = self.new.committed(&pending.group, self.name).await?;
                     let filter =
-                        self.new.group(&host.broker_name, &it.group).await?.filter(self.name);
-                    readers.push((format!("group {}", it.group), position(offsets, filter)));
+                        self.new.group(&host.broker_name, &pending.group).await?.filter(self.name);
+                    readers.push((format!("group {}", pending.group), position(offsets, filter)));
                 }
             }
         }
@@ -83,7 +88,7 @@ impl Topic<'_> {
             let Lag { count, error } =
                 self.lag(side, queues, &position, &mut cache.unmatched).await;
             if count > 0 {
-                let note = error.map(|it| format!(" (or fewer: {it:#})")).unwrap_or_default();
+                let note = error.map(|error| format!(" (or fewer: {error:#})")).unwrap_or_default();
                 left.push(format!("{count} messages are unconsumed by {reader}{note}"));
             }
         }
@@ -95,7 +100,7 @@ impl Topic<'_> {
         let groups = self.groups().await?;
         let mut left = Vec::new();
         if side == Side::RocketMq {
-            let concerns_it = |it: &&Pending| match (&it.topic, &it.group) {
+            let concerns_it = |pending: &&Pending| match (&pending.topic, &pending.group) {
                 (_, Some(group)) if self.skipped.contains(group) => false,
                 (Some(topic), _) => topic == self.name,
                 (None, Some(group)) => groups.iter().any(|own| own.name == *group),
@@ -107,11 +112,11 @@ impl Topic<'_> {
         for host in self.hosts {
             let broker = &host.broker_name;
             let mut pending = self.new.pending(broker, self.name).await?;
-            pending.retain(|it| matches!(it.kind(), Kind::Delayed | Kind::Half));
+            pending.retain(|pending| matches!(pending.kind(), Kind::Delayed | Kind::Half));
             for group in &groups {
                 pending.extend(self.new.pending(broker, &format!("%RETRY%{}", group.name)).await?);
             }
-            left.extend(pending.iter().map(|it| format!("{it} on {broker}")));
+            left.extend(pending.iter().map(|pending| format!("{pending} on {broker}")));
         }
         Ok(left)
     }

@@ -17,7 +17,7 @@ pub(super) struct FixedQueues {
 
 impl FixedQueues {
     pub(super) fn reads_from(&self, broker: &str) -> bool {
-        self.brokers.iter().any(|it| it == broker)
+        self.brokers.iter().any(|name| name == broker)
     }
 
     /// The fault and its remedy.

@@ -52,7 +52,9 @@ impl Barrier {
     async fn may_have_sends(&self, topic: &Topic<'_>, side: Side, now: &Queues) -> bool {
         let filter = &Filter::default();
         for (queue, held) in now {
-            let Some(mut offset) = self.checked.get(queue).map(|it| it.end) else { return true };
+            let Some(mut offset) = self.checked.get(queue).map(|checked| checked.end) else {
+                return true;
+            };
             let (broker, queue_id) = queue;
             let until = Instant::now() + SCAN_TIME;
             while offset < held.end {
@@ -63,7 +65,7 @@ impl Barrier {
                     return true;
                 };
                 if Instant::now() > until
-                    || !batch.messages.iter().all(|it| was_delayed(it, topic.name))
+                    || !batch.messages.iter().all(|message| was_delayed(message, topic.name))
                 {
                     return true;
                 }

@@ -39,8 +39,10 @@ impl Topic<'_> {
         let mut file = json!({ "topicConfigTable": { self.name: merged } });
         for table in ["subscriptionGroupTable", "forbiddenTable"] {
             for group in &groups {
-                if let Some(entry) =
-                    self.sources.iter().find_map(|it| it.broker.groups[table].get(&group.name))
+                if let Some(entry) = self
+                    .sources
+                    .iter()
+                    .find_map(|source| source.broker.groups[table].get(&group.name))
                 {
                     file[table][&group.name] = entry.clone();
                 }
@@ -83,7 +85,7 @@ impl Topic<'_> {
         let name = self.name;
         if topic::find(self.new.session, &name.parse()?)
             .await?
-            .is_some_and(|it| it.retention_ms != ms)
+            .is_some_and(|info| info.retention_ms != ms)
         {
             terminal::warn(&format!(
                 "topic {name} keeps the retention that it has here; for RocketMQ's, run updateTopic \
@@ -96,14 +98,14 @@ impl Topic<'_> {
     /// Whether a consumer group has appeared in RocketMQ since [`Self::import_groups`].
     pub(super) async fn has_new_groups(&self) -> Result<bool> {
         let is_known = |name: &str| {
-            self.hosts.iter().all(|host| host.subscriptions.iter().any(|it| it.group == name))
+            self.hosts.iter().all(|host| host.subscriptions.iter().any(|known| known.group == name))
         };
         Ok(self
             .old
             .groups_of(self.name)
             .await?
             .iter()
-            .any(|it| !it.broadcasts() && !is_known(&it.name)))
+            .any(|group| !group.broadcasts() && !is_known(&group.name)))
     }
 
     /// Imports the consumer groups, and makes each start at the topic's first message here,
@@ -112,7 +114,8 @@ impl Topic<'_> {
         let session = self.new.session;
         let mut subscriptions = Vec::new();
         import(session, &self.metadata().await?).await?;
-        for group in self.old.groups_of(self.name).await?.iter().filter(|it| !it.broadcasts()) {
+        for group in self.old.groups_of(self.name).await?.iter().filter(|group| !group.broadcasts())
+        {
             let mut subscription = Subscription::default();
             subscription.topic = self.name.to_owned();
             subscription.group = group.name.clone();

@@ -79,7 +79,7 @@ impl Topic<'_> {
             return Box::pin(self.new.query(broker, request, |_, response| pull.parse(response)))
                 .await;
         }
-        let source = self.sources.iter().find(|it| it.broker.name == *broker);
+        let source = self.sources.iter().find(|source| source.broker.name == *broker);
         let address = &source.with_context(|| format!("{broker} is unavailable"))?.broker.address;
         pull.parse(self.old.client.call_unchecked(address, request).await?)
     }
@@ -115,10 +115,10 @@ impl Topic<'_> {
                 match self.pull(side, broker, *queue_id, pull).await {
                     Ok(Batch { messages, next }) => {
                         let first = messages.first();
-                        known.end = first.map_or(next, |it| it.offset);
+                        known.end = first.map_or(next, |message| message.offset);
                         is_tolerated = first
                             .zip(*tolerated_from_ms)
-                            .is_some_and(|(it, from)| it.stored_ms >= from);
+                            .is_some_and(|(message, from)| message.stored_ms >= from);
                         if first.is_some() || began.elapsed() >= time_left {
                             break;
                         }

@@ -57,7 +57,9 @@ impl Target {
                     continue;
                 }
             };
-            let value = |key| entries.iter().find(|it| it.key == key).map_or("", |it| &it.value);
+            let value = |key| {
+                entries.iter().find(|entry| entry.key == key).map_or("", |entry| &entry.value)
+            };
             let name_servers = connect::addresses(value("rocketmq.namesrv"));
             let own = (
                 value("cluster").to_owned(),
@@ -149,7 +151,7 @@ impl<'a> NewCluster<'a> {
         self.topics
             .keys()
             .flat_map(|name| self.record(name).sources)
-            .map(|it| it.broker_name)
+            .map(|source| source.broker_name)
             .collect()
     }
 
@@ -169,7 +171,7 @@ impl<'a> NewCluster<'a> {
         if !known.contains_key(broker) {
             known.insert(broker.to_owned(), retire_broker::pending(self.session, broker).await?);
         }
-        Ok(known[broker].iter().filter(|it| it.topic == topic).cloned().collect())
+        Ok(known[broker].iter().filter(|pending| pending.topic == topic).cloned().collect())
     }
 
     /// A consumer group's committed offsets, by broker group and queue id.
@@ -183,7 +185,9 @@ impl<'a> NewCluster<'a> {
             self.session.call(request, |mut c, r| async move { c.group_progress(r).await }).await?;
         Failure::of(response.error)?;
         let queues = response.queues.into_iter();
-        Ok(queues.map(|it| ((it.broker_name, it.queue_id), it.committed_offset)).collect())
+        Ok(queues
+            .map(|queue| ((queue.broker_name, queue.queue_id), queue.committed_offset))
+            .collect())
     }
 
     /// A consumer group as one broker group sees it.
@@ -205,8 +209,11 @@ impl<'a> NewCluster<'a> {
     ) -> Result<T> {
         let groups = self.session.broker_groups().await?;
         let mut found = Err(anyhow!("no node is known"));
-        let nodes =
-            groups.into_iter().find(|it| it.broker_name == broker).unwrap_or_default().members;
+        let nodes = groups
+            .into_iter()
+            .find(|group| group.broker_name == broker)
+            .unwrap_or_default()
+            .members;
         for node in nodes {
             let connector = &self.session.operator.connector;
             let address = &node.client_address;

@@ -20,13 +20,13 @@ impl Topic<'_> {
     pub(super) async fn unproven_readers(&self, cache: &mut Cache) -> Result<Vec<String>> {
         let mut unproven = self.absent_consumers(Side::RaftMq).await?;
         let all_queues = self.queues(Side::RaftMq).await?;
-        for group in self.groups().await?.iter().filter(|it| !it.broadcasts()) {
+        for group in self.groups().await?.iter().filter(|group| !group.broadcasts()) {
             let name = &group.name;
             for host in self.hosts.iter().filter(|host| host.write_queues > 0) {
                 let broker = &host.broker_name;
                 let mut position = Position::default();
-                let subscription = host.subscriptions.iter().find(|it| it.group == *name);
-                if subscription.is_some_and(|it| it.has_consumed != Some(false)) {
+                let subscription = host.subscriptions.iter().find(|known| known.group == *name);
+                if subscription.is_some_and(|known| known.has_consumed != Some(false)) {
                     position.offsets = self.new.committed(name, self.name).await?;
                 }
                 let queues = on_broker(&all_queues, broker);
@@ -99,9 +99,11 @@ impl Topic<'_> {
                 for broker in &brokers {
                     let here = self.new.group(broker, name).await?;
                     let connected: BTreeSet<_> =
-                        here.members(self.name).iter().map(|it| &it.client_id).collect();
-                    let missing: Vec<_> =
-                        members.iter().filter(|it| !connected.contains(&it.client_id)).collect();
+                        here.members(self.name).iter().map(|member| &member.client_id).collect();
+                    let missing: Vec<_> = members
+                        .iter()
+                        .filter(|member| !connected.contains(&member.client_id))
+                        .collect();
                     if let Some(first) = missing.first() {
                         absent.push(format!(
                             "{} members of group {name} are not connected to {broker}, such as {}; \
@@ -119,7 +121,7 @@ impl Topic<'_> {
             for member in members {
                 let offsets = group.running_info(self.old.client, member).await?.offsets(self.name);
                 let unread =
-                    brokers.iter().filter(|it| !offsets.contains_key(&((**it).clone(), 0)));
+                    brokers.iter().filter(|broker| !offsets.contains_key(&((**broker).clone(), 0)));
                 absent.extend(unread.map(|broker| {
                     format!("{} of group {name} does not read from {broker} yet", member.client_id)
                 }));

@@ -72,8 +72,8 @@ impl Status {
     }
 
     pub(super) fn has_blockers(&self) -> bool {
-        self.findings.iter().any(|it| it.blocks)
-            || self.topics.values().any(|it| !it.waits.is_empty())
+        self.findings.iter().any(|finding| finding.blocks)
+            || self.topics.values().any(|topic| !topic.waits.is_empty())
     }
 
     pub(super) fn report(&self) -> Report {

@@ -50,8 +50,9 @@ struct QueueData {
 impl Route {
     /// `None` if the route lacks the broker or its master.
     fn is_writable(&self, broker: &str) -> Option<bool> {
-        self.broker_datas.iter().find(|it| it["brokerName"] == broker)?["brokerAddrs"].get("0")?;
-        Some(self.queue_datas.iter().find(|it| it.broker_name == broker)?.perm & WRITE != 0)
+        self.broker_datas.iter().find(|data| data["brokerName"] == broker)?["brokerAddrs"]
+            .get("0")?;
+        Some(self.queue_datas.iter().find(|data| data.broker_name == broker)?.perm & WRITE != 0)
     }
 }
 
@@ -64,13 +65,15 @@ impl Topic<'_> {
     /// Fails unless every NameServer lists the side's brokers as `writable`, or as not.
     pub(super) async fn verify_routes(&self, side: Side, writable: bool) -> Result<()> {
         let brokers: Vec<_> = match side {
-            Side::RaftMq => {
-                self.hosts.iter().map(|it| (&it.broker_name, can_write(it.allowed()))).collect()
-            }
+            Side::RaftMq => self
+                .hosts
+                .iter()
+                .map(|host| (&host.broker_name, can_write(host.allowed())))
+                .collect(),
             Side::RocketMq => self
                 .sources
                 .iter()
-                .map(|it| (&it.broker.name, it.original.perm & WRITE != 0))
+                .map(|source| (&source.broker.name, source.original.perm & WRITE != 0))
                 .collect(),
         };
         for address in &self.old.client.name_servers {
@@ -150,7 +153,7 @@ impl Topic<'_> {
                     .await?;
                 // Early releases ignore it for a topic that exists.
                 let route = self.route(address).await?;
-                is_applied = queues.iter().all(|it| route.queue_datas.contains(it));
+                is_applied = queues.iter().all(|queue| route.queue_datas.contains(queue));
             }
             if !is_applied {
                 client.call(address, request(DELETE_TOPIC_IN_NAMESRV)).await?;

@@ -60,7 +60,9 @@ impl Mover<'_> {
     async fn step(mut self) -> Result<Step> {
         let stage = self.topic.record.stage();
         let goal = self.plan.goal;
-        if let Some(ordered) = self.plan.ordered.filter(|it| *it != self.topic.record.ordered) {
+        if let Some(ordered) =
+            self.plan.ordered.filter(|ordered| *ordered != self.topic.record.ordered)
+        {
             ensure!(
                 stage <= Stage::Announced
                     || [Stage::Switched, Stage::Finished, Stage::RolledBack].contains(&stage),
@@ -69,7 +71,7 @@ impl Mover<'_> {
             self.topic.record.ordered = ordered;
         }
         let is_recorded =
-            self.topic.hosts.iter().all(|it| record_on(it) == Some(&self.topic.record));
+            self.topic.hosts.iter().all(|host| record_on(host) == Some(&self.topic.record));
         match (stage, goal) {
             (Stage::NotStarted, Goal::Rollback) => return Ok(Step::Done),
             (Stage::NotStarted, _) => return self.begin().await,
@@ -87,7 +89,7 @@ impl Mover<'_> {
                         .topic
                         .stranded(&mut self.plan.cache)
                         .await?
-                        .is_none_or(|it| it.is_empty())
+                        .is_none_or(|stranded| stranded.is_empty())
                 {
                     return Ok(Step::Done);
                 }
@@ -174,7 +176,7 @@ impl Mover<'_> {
     async fn begin_switch(&mut self) -> Result<Step> {
         let topic = &self.topic;
         let needed =
-            topic.sources.iter().fold(0, |all, it| all | it.original.perm) & (READ | WRITE);
+            topic.sources.iter().fold(0, |all, source| all | source.original.perm) & (READ | WRITE);
         ensure!(
             topic.hosts.iter().any(|host| perm(host.allowed()) & needed == needed),
             refused(format!(

@@ -104,10 +104,11 @@ impl Status {
         skipped: &[String],
         cache: &mut Cache,
     ) {
-        for it in &cache.scans.inventory(old).await.pending {
-            let has_row = it.topic.as_ref().is_some_and(|topic| self.topics.contains_key(topic));
-            if !has_row && it.group.as_ref().is_none_or(|group| !skipped.contains(group)) {
-                self.find(true, "messages", it.topic.as_ref(), it.to_string());
+        for pending in &cache.scans.inventory(old).await.pending {
+            let has_row =
+                pending.topic.as_ref().is_some_and(|topic| self.topics.contains_key(topic));
+            if !has_row && pending.group.as_ref().is_none_or(|group| !skipped.contains(group)) {
+                self.find(true, "messages", pending.topic.as_ref(), pending.to_string());
             }
         }
         for group in skipped {
@@ -140,7 +141,8 @@ impl Status {
             }
             let ranges = broker.ranges(topic, config.queues()).await?;
             let left_for = |group: Option<&str>| -> u64 {
-                let from = |id| group.and_then(|it| broker.committed(it, topic, id)).unwrap_or(0);
+                let from =
+                    |id| group.and_then(|group| broker.committed(group, topic, id)).unwrap_or(0);
                 ranges
                     .iter()
                     .map(|(id, held)| held.end.saturating_sub(from(*id).max(held.start)))
@@ -155,8 +157,8 @@ impl Status {
                 );
             }
             for group in broker.readers(topic) {
-                let is_ignored =
-                    is_system_group(group).unwrap_or(false) || skipped.iter().any(|it| it == group);
+                let is_ignored = is_system_group(group).unwrap_or(false)
+                    || skipped.iter().any(|name| name == group);
                 if !is_ignored && let count @ 1.. = left_for(Some(group)) {
                     let text = format!(
                         "{count} on {name} are unconsumed by group {group} (see --skipGroup)"

@@ -97,7 +97,7 @@ impl<'a> Topic<'a> {
         let mut sources = Vec::new();
         let is_untouched = record.stage() <= Stage::Announced;
         for (broker, config) in old.hosts(name) {
-            let known = record.sources.iter().find(|it| it.broker_name == broker.name);
+            let known = record.sources.iter().find(|source| source.broker_name == broker.name);
             let original = known.filter(|_| !is_untouched).cloned().unwrap_or_else(|| {
                 let mut source = MoveSource::default();
                 source.broker_name = broker.name.clone();
@@ -106,7 +106,7 @@ impl<'a> Topic<'a> {
                 source.write_queues = config.write_queue_nums;
                 source
             });
-            record.sources.retain(|it| it.broker_name != broker.name);
+            record.sources.retain(|source| source.broker_name != broker.name);
             record.sources.push(original.clone());
             sources.push(Source { broker, config, original });
         }
@@ -134,8 +134,8 @@ impl<'a> Topic<'a> {
     /// Whether its settings or its consumers ask for order. Fails if that depends on a consumer that
     /// does not report its state, as a Go client may not for some seconds.
     pub(super) async fn order(&self) -> Result<Order> {
-        let is_fifo = |it: &TopicConfig| {
-            it.order || it.attributes.get("message.type").is_some_and(|kind| kind == "FIFO")
+        let is_fifo = |config: &TopicConfig| {
+            config.order || config.attributes.get("message.type").is_some_and(|kind| kind == "FIFO")
         };
         if self.record.ordered || self.sources.iter().any(|source| is_fifo(source.config)) {
             return Ok(Order::Ordered);
@@ -143,7 +143,7 @@ impl<'a> Topic<'a> {
         let mut found = Ok(Order::Unordered);
         for group in self.groups().await? {
             let mut settings =
-                self.sources.iter().map(|it| &it.broker.groups["subscriptionGroupTable"]);
+                self.sources.iter().map(|source| &source.broker.groups["subscriptionGroupTable"]);
             if settings.any(|table| table[&group.name]["consumeMessageOrderly"] == true) {
                 return Ok(Order::Ordered);
             }
@@ -174,7 +174,8 @@ impl<'a> Topic<'a> {
 
     /// Updates all sources at once, also those that would not change.
     pub(super) async fn put_access(&self, access: Access) -> Result<()> {
-        let puts = self.sources.iter().map(|it| it.broker.put_topic(it.config_for(access)));
+        let puts =
+            self.sources.iter().map(|source| source.broker.put_topic(source.config_for(access)));
         join_all(Vec::from_iter(puts)).await.into_iter().collect()
     }
 }

@@ -235,7 +235,8 @@ mod tests {
                 let perm = own.unwrap_or(default);
                 assert_eq!(allows(&file, &trace(Actions::SUB)), perm.contains("SUB"), "{file:?}");
                 assert_eq!(allows(&file, &trace(Actions::PUB)), perm.contains("PUB"), "{file:?}");
-                let reported = file.not_imported.iter().any(|it| it.contains("of app to write"));
+                let reported =
+                    file.not_imported.iter().any(|note| note.contains("of app to write"));
                 assert_eq!(reported, !perm.contains("PUB"), "{file:?}");
             }
         }

@@ -94,7 +94,11 @@ impl Node {
             broker: group.broker_name.clone(),
             node_id: member.node_id,
             leads: member.node_id == group.leader_id,
-            shares_address: group.members.iter().filter(|it| it.client_address == address).count()
+            shares_address: group
+                .members
+                .iter()
+                .filter(|member| member.client_address == address)
+                .count()
                 > 1,
             address,
         }
@@ -115,7 +119,7 @@ impl Node {
     pub(crate) fn of_standby(all: &[RegisteredStandby], standby: &RegisteredStandby) -> Self {
         let address = &standby.client_address;
         Self {
-            shares_address: all.iter().filter(|it| it.client_address == *address).count() > 1,
+            shares_address: all.iter().filter(|other| other.client_address == *address).count() > 1,
             ..Self::at(&standby.broker_name, standby.node_id, address)
         }
     }

@@ -158,7 +158,8 @@ impl Apply {
             drifts.extend(plan::group(&group.value, current.specs.groups.get(name), behind));
         }
         for ((kind, name), quota) in &wanted.quotas {
-            let old = current.quotas.iter().find(|it| it.kind() == *kind && it.name == *name);
+            let old =
+                current.quotas.iter().find(|quota| quota.kind() == *kind && quota.name == *name);
             drifts.extend(plan::quota(&quota.value, old, lagging.of_quota(*kind, name)));
         }
         for (name, user) in &wanted.users {

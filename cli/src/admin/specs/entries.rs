@@ -35,7 +35,7 @@ fn table<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -> Opti
         Ok(value) if (value.is_u64() || value.is_boolean()) && text.trim() == text => value,
         _ => json!(text),
     };
-    let table: Entry = values.into_iter().map(|(key, it)| (key.clone(), typed(it))).collect();
+    let table: Entry = values.into_iter().map(|(key, value)| (key.clone(), typed(value))).collect();
     (!table.is_empty()).then_some(table.into())
 }
 
@@ -60,7 +60,8 @@ pub(super) fn topic(spec: &TopicSpec, all_brokers: &[String]) -> Entry {
         topic.extend(deduplication(spec));
         topic.insert("dedup_key".into(), spec.dedup_key().into());
     }
-    let hosts: BTreeMap<_, _> = spec.hosts.iter().map(|it| (&it.broker_name, host(it))).collect();
+    let hosts: BTreeMap<_, _> =
+        spec.hosts.iter().map(|entry| (&entry.broker_name, host(entry))).collect();
     match hosts.values().next() {
         Some(first) if hosts.values().all(|other| other == first) => {
             topic.extend(first.clone());
@@ -152,7 +153,7 @@ pub(super) fn user(account: &Account) -> Entry {
         ])
     };
     let mut policies = account.policies.clone();
-    policies.sort_by_key(|it| (it.resource.clone(), it.deny, it.actions.clone()));
+    policies.sort_by_key(|policy| (policy.resource.clone(), policy.deny, policy.actions.clone()));
     entry([
         ("super_user", account.super_user.then_some(true.into())),
         ("disabled", account.disabled.then_some(true.into())),
@@ -187,7 +188,8 @@ fn flatten(prefix: &str, entry: &Entry, settings: &mut BTreeMap<String, String>)
             Value::Array(policies) if prefix.is_empty() && key == "policies" => {
                 for policy in policies {
                     let decision = policy["decision"].as_str().unwrap_or("Allow");
-                    let sources = policy.get("source_ips").map(|it| format!(" from {}", text(it)));
+                    let sources =
+                        policy.get("source_ips").map(|ips| format!(" from {}", text(ips)));
                     let rule = text(&policy["actions"]) + &sources.unwrap_or_default();
                     let key = format!("{decision} on {}", text(&policy["resource"]));
                     let rules = settings.entry(key).or_default();

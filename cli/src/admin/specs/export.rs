@@ -52,7 +52,8 @@ impl Export {
 
         let texts = sections.iter().map(|(name, entries)| to_yaml(name, entries));
         let text = texts.collect::<Result<Vec<_>>>()?.join("\n\n");
-        let json = sections.into_iter().map(|(name, it)| (name.to_owned(), Value::from(it)));
+        let json =
+            sections.into_iter().map(|(name, entries)| (name.to_owned(), Value::from(entries)));
         let report = Report::new(json.collect());
         let Some(path) = self.file else { return Ok(report.document(&text)) };
         fs::write(&path, text + "\n").with_context(|| format!("write {}", path.display()))?;
@@ -86,10 +87,10 @@ impl Export {
         let all = unless_refused("quotas", quotas::list(session).await)?;
         let mut section = Map::new();
         for (key, kind) in QUOTA_KINDS {
-            let of_kind = all.iter().filter(|it| it.kind() == kind);
-            let wanted = of_kind.filter(|it| it.name.starts_with(&self.prefix));
+            let of_kind = all.iter().filter(|quota| quota.kind() == kind);
+            let wanted = of_kind.filter(|quota| quota.name.starts_with(&self.prefix));
             let entries: Map<_, _> =
-                wanted.map(|it| (it.name.clone(), entries::quota(it).into())).collect();
+                wanted.map(|quota| (quota.name.clone(), entries::quota(quota).into())).collect();
             section.extend((!entries.is_empty()).then(|| (key.to_owned(), entries.into())));
         }
         Ok(section)

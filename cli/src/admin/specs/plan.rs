@@ -133,11 +133,14 @@ impl Drift {
             Action::Delete => '-',
         };
         let note = self.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
-        let setting = |it: &SpecDifference| {
-            let [old, new] = [&it.old, &it.new].map(|it| it.as_deref().unwrap_or("(not set)"));
+        let setting = |difference: &SpecDifference| {
+            let [old, new] = [&difference.old, &difference.new]
+                .map(|value| value.as_deref().unwrap_or("(not set)"));
             match self.action {
-                Action::Create => format!("    {}: {new}", it.key),
-                Action::Update | Action::Delete => format!("    {}: {old} -> {new}", it.key),
+                Action::Create => format!("    {}: {new}", difference.key),
+                Action::Update | Action::Delete => {
+                    format!("    {}: {old} -> {new}", difference.key)
+                }
             }
         };
         let title = format!("{sign} {}{note}", self.title());
@@ -145,7 +148,7 @@ impl Drift {
     }
 
     pub(super) fn json(&self) -> Value {
-        let setting = |it: &SpecDifference| json!({ "key": it.key, "old": it.old, "new": it.new });
+        let setting = |difference: &SpecDifference| json!({ "key": difference.key, "old": difference.old, "new": difference.new });
         json!({
             "action": format!("{:?}", self.action).to_lowercase(),
             "kind": self.kind,
@@ -230,7 +233,7 @@ fn hosts(wanted: &WantedTopic, old: &[TopicHost], brokers: &[String]) -> Result<
     }
     // Surplus queues stay readable, unless the entry gives a read count.
     for host in &mut hosts {
-        let before = old.iter().find(|it| it.broker_name == host.broker_name);
+        let before = old.iter().find(|before| before.broker_name == host.broker_name);
         let read = before.map_or(1, TopicHost::read_queues).max(host.write_queues());
         host.read_queues.get_or_insert(read);
     }
@@ -255,12 +258,13 @@ fn topic_change(old: Option<&TopicSpec>, new: &TopicSpec) -> TopicSpec {
         new.dedup_refuse_conflicts.filter(|refuses| *refuses != old.dedup_refuse_conflicts());
     change.attributes = table_change(&old.attributes, &new.attributes);
     for host in &new.hosts {
-        let before = old.hosts.iter().find(|it| it.broker_name == host.broker_name);
+        let before = old.hosts.iter().find(|before| before.broker_name == host.broker_name);
         if before.is_some_and(|before| entries::host(before) == entries::host(host)) {
             continue;
         }
         let mut host = host.clone();
-        host.permission.take_if(|it| before.is_some_and(|before| before.permission() == *it));
+        host.permission
+            .take_if(|permission| before.is_some_and(|before| before.permission() == *permission));
         let options = host.options.insert(explicit(host.options.clone().unwrap_or_default()));
         // Other commands own these.
         options.write_wiped = None;

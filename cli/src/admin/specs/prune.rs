@@ -38,7 +38,7 @@ pub(super) async fn deletions(
     prefixes: &[String],
 ) -> Result<Vec<Drift>> {
     let is_covered = |section: &str, name: &str| {
-        wanted.sections.contains(section) && prefixes.iter().any(|it| name.starts_with(it))
+        wanted.sections.contains(section) && prefixes.iter().any(|prefix| name.starts_with(prefix))
     };
     let mut topics: Vec<_> = current.specs.topics.keys().collect();
     topics.retain(|name| {
@@ -133,7 +133,7 @@ impl Content {
             *content.dead_letters.entry(group.group).or_default() += group.pending_dead_letters;
         }
         let clients = connections::connections(session).await?.connections;
-        for client in clients.into_iter().filter(|it| !connections::is_producer(it)) {
+        for client in clients.into_iter().filter(|client| !connections::is_producer(client)) {
             *content.consumers.entry(client.group).or_default() += 1;
         }
         Ok(content)

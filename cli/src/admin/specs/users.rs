@@ -86,8 +86,9 @@ fn changes(new: &Account, old: Option<&Account>) -> Vec<Change> {
         changes.push(Change::PutPolicies(Policies { policies: new.policies.clone() }));
     }
     let resources = old.policies.iter().map(|policy| policy.resource.clone());
-    let resources: Vec<_> =
-        resources.filter(|it| new.policies.iter().all(|policy| policy.resource != *it)).collect();
+    let resources: Vec<_> = resources
+        .filter(|resource| new.policies.iter().all(|policy| policy.resource != *resource))
+        .collect();
     if !resources.is_empty() {
         changes.push(Change::DeletePolicies(Resources { resources }));
     }

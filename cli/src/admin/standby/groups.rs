@@ -68,7 +68,7 @@ impl Selection {
         let (listed, known) = tokio::join!(registered(session), session.broker_groups());
         let listed = listed?;
         let mut known: BTreeMap<_, _> =
-            known?.into_iter().map(|it| (it.broker_name.clone(), it)).collect();
+            known?.into_iter().map(|group| (group.broker_name.clone(), group)).collect();
         if let Some(unknown) = self.brokers.iter().find(|name| !known.contains_key(name.as_str())) {
             bail!(Failure::Rejected(format!("{} knows no broker {unknown}", session.address())));
         }
@@ -166,10 +166,10 @@ impl Group {
         active: GroupStatus,
         listed: &[RegisteredStandby],
     ) -> Group {
-        let own = listed.iter().filter(|it| it.broker_name == name);
-        let replies = own.map(async |it| {
-            let reached = Replica::reach(session, Node::of_standby(listed, it)).await;
-            (it.node_id, reached)
+        let own = listed.iter().filter(|standby| standby.broker_name == name);
+        let replies = own.map(async |standby| {
+            let reached = Replica::reach(session, Node::of_standby(listed, standby)).await;
+            (standby.node_id, reached)
         });
         let replies = join_all(replies).await;
         let mut group = Group { name, active, replicas: Vec::new(), unreachable: BTreeMap::new() };
@@ -198,7 +198,7 @@ impl Group {
     }
 
     pub(super) fn superseded(&self) -> impl Iterator<Item = &Replica> {
-        self.replicas.iter().filter(|it| it.standing() == Standing::Superseded)
+        self.replicas.iter().filter(|replica| replica.standing() == Standing::Superseded)
     }
 
     /// The replica to ask for a failover or a switch. `None` if the group is active in this region.
@@ -207,12 +207,13 @@ impl Group {
     /// It has no usable replica here.
     pub(super) fn standby(&self) -> Result<Option<&Replica>, Failure> {
         let name = &self.name;
-        if let Some(standby) = self.replicas.iter().find(|it| it.standing() != Standing::Superseded)
+        if let Some(standby) =
+            self.replicas.iter().find(|replica| replica.standing() != Standing::Superseded)
         {
             return Ok(Some(standby));
         }
         // A standby that missed the failover is superseded, although its region is active.
-        if !self.superseded().all(|it| self.is_active_member(it.node.node_id)) {
+        if !self.superseded().all(|replica| self.is_active_member(replica.node.node_id)) {
             return Err(Failure::Rejected(format!(
                 "{name}: a failover has superseded this region; run rejoinStandby first"
             )));
@@ -239,16 +240,16 @@ pub(super) fn change_request<T>(session: &Session, message: T) -> Request<T> {
 
 /// The results of the checks before a change, or one failure that has every cause.
 pub(super) fn all_or_none<T>(checks: Vec<Result<T, Failure>>) -> Result<Vec<T>, Failure> {
-    let failures: Vec<&Failure> = checks.iter().filter_map(|it| it.as_ref().err()).collect();
+    let failures: Vec<&Failure> = checks.iter().filter_map(|check| check.as_ref().err()).collect();
     if failures.is_empty() {
         return Ok(checks.into_iter().flatten().collect());
     }
-    let causes: Vec<&str> = failures.iter().map(|it| text_of(it)).collect();
+    let causes: Vec<&str> = failures.iter().map(|failure| text_of(failure)).collect();
     let mut text = format!("nothing was changed. {}", causes.join(". "));
     if failures.len() < checks.len() {
         text += ". With -b, the other broker groups go ahead alone";
     }
-    match failures.iter().any(|it| matches!(it, Failure::Rejected(_))) {
+    match failures.iter().any(|failure| matches!(failure, Failure::Rejected(_))) {
         true => Err(Failure::Rejected(text)),
         false => Err(Failure::NotDone(text)),
     }
@@ -275,7 +276,8 @@ pub(super) fn text_of(failure: &Failure) -> &str {
 /// Waits briefly until the NameServer routes to the region of these leaders, by broker name.
 pub(super) async fn await_routes(session: &Session, leaders: &[(&str, u64)]) {
     let is_routed = |group: &GroupStatus, (name, leader): &(&str, u64)| {
-        let is_voter = |id: u64| group.members.iter().any(|it| it.node_id == id && it.voter);
+        let is_voter =
+            |id: u64| group.members.iter().any(|member| member.node_id == id && member.voter);
         group.broker_name == *name && is_voter(*leader) && is_voter(group.leader_id)
     };
     let waiting = async {

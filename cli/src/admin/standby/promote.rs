@@ -43,13 +43,15 @@ impl Promote {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let groups = self.selection.groups(session).await?;
         super::missing::check(session, &self.selection, &groups).await?;
-        let plans = all_or_none(join_all(groups.iter().map(|it| self.check(session, it))).await)?;
+        let plans =
+            all_or_none(join_all(groups.iter().map(|group| self.check(session, group))).await)?;
         let plans: Vec<Plan<'_>> = plans.into_iter().flatten().collect();
         let mut preview = Report::new(to_json(&plans, &[], &[]));
         if !plans.is_empty() {
             preview = describe(preview, &plans);
         }
-        for group in groups.iter().filter(|it| plans.iter().all(|plan| plan.group.name != it.name))
+        for group in
+            groups.iter().filter(|group| plans.iter().all(|plan| plan.group.name != group.name))
         {
             preview = preview.line(already_active(session, &group.name));
         }
@@ -91,7 +93,7 @@ impl Promote {
         }
         report = tier.into_iter().fold(report, Report::line);
         let failures: Vec<&str> =
-            leaders.iter().filter_map(|it| it.as_ref().err()).map(text_of).collect();
+            leaders.iter().filter_map(|leader| leader.as_ref().err()).map(text_of).collect();
         Ok(with_failures(report, &failures))
     }
 
@@ -142,8 +144,8 @@ fn to_json(plans: &[Plan<'_>], leaders: &[Result<u64, Failure>], tier: &[String]
             "broker": plan.group.name,
             "loss": loss_json(plan.status.loss),
             "limit_warnings": limit_notes(&plan.status),
-            "leader_id": result.and_then(|it| it.as_ref().ok()),
-            "error": result.and_then(|it| it.as_ref().err()).map(text_of),
+            "leader_id": result.and_then(|result| result.as_ref().ok()),
+            "error": result.and_then(|result| result.as_ref().err()).map(text_of),
         })
     });
     json!({ "brokers": brokers.collect::<Value>(), "tier_findings": tier })

@@ -41,7 +41,9 @@ impl Rejoin {
         let replicas: Vec<&Replica> = groups
             .iter()
             .flat_map(|group| &group.replicas)
-            .filter(|it| matches!(it.standing(), Standing::Superseded | Standing::Promoting))
+            .filter(|replica| {
+                matches!(replica.standing(), Standing::Superseded | Standing::Promoting)
+            })
             .collect();
         if replicas.is_empty() {
             let report = Report::new(json!({ "nodes": [], "errors": [] }));
@@ -70,23 +72,24 @@ impl Rejoin {
         let results =
             join_all(replicas.iter().map(|replica| self.ask(session, replica, false))).await;
         let mut errors: Vec<&str> =
-            results.iter().filter_map(|it| it.as_ref().err()).map(text_of).collect();
+            results.iter().filter_map(|result| result.as_ref().err()).map(text_of).collect();
         let asked: Vec<&Replica> = replicas
             .iter()
             .zip(&results)
             .filter(|(_, result)| result.is_ok())
-            .map(|(it, _)| *it)
+            .map(|(replica, _)| *replica)
             .collect();
         if timeout(RESTART_TIMEOUT, await_joined(session, &asked)).await.is_err() {
             errors.push("not all replicas have joined yet; see their logs and standbyStatus");
         }
-        let nodes =
-            asked.iter().map(|it| json!({ "broker": it.node.broker, "address": it.node.address }));
+        let nodes = asked.iter().map(
+            |replica| json!({ "broker": replica.node.broker, "address": replica.node.address }),
+        );
         let report = Report::new(json!({ "nodes": nodes.collect::<Value>(), "errors": errors }));
-        let report = asked.iter().fold(report, |report, it| {
+        let report = asked.iter().fold(report, |report, replica| {
             report.line(format!(
                 "{}: the replica at {} copies the data anew",
-                it.node.broker, it.node.address
+                replica.node.broker, replica.node.address
             ))
         });
         Ok(if errors.is_empty() { report } else { report.not_done(errors.join(". ")) })
@@ -125,7 +128,7 @@ async fn await_joined(session: &Session, replicas: &[&Replica]) {
             };
             let mut members = groups.iter().flat_map(|group| &group.members);
             listed.iter().any(is_standby)
-                || members.any(|it| is_successor(it.node_id, &it.client_address))
+                || members.any(|member| is_successor(member.node_id, &member.client_address))
         };
         if replicas.iter().all(has_joined) {
             return;

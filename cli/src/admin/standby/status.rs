@@ -27,7 +27,8 @@ impl Status {
         let mut json = Vec::new();
         let mut errors = Vec::new();
         for (group, status) in groups.iter().zip(statuses) {
-            let superseded: Vec<u64> = group.superseded().map(|it| it.node.node_id).collect();
+            let superseded: Vec<u64> =
+                group.superseded().map(|replica| replica.node.node_id).collect();
             notes.extend(superseded.iter().map(|id| {
                 format!(
                     "{}: node {id} is superseded; see exportLostMessages and rejoinStandby",
@@ -38,7 +39,9 @@ impl Status {
             match status {
                 Ok(status) => {
                     push_loss(&mut rows, &status);
-                    notes.extend(status.standbys.iter().filter_map(|it| problem(&group.name, it)));
+                    notes.extend(
+                        status.standbys.iter().filter_map(|standby| problem(&group.name, standby)),
+                    );
                     notes.extend(limit_notes(&status));
                     json.push(to_json(&status, &superseded));
                 }
@@ -73,8 +76,8 @@ fn unfinished(group: &Group, replica: &Replica) -> Option<String> {
 
 /// From a standby if this NameServer has one, so that it works without the active region.
 async fn status_of(session: &Session, group: &Group) -> Result<GetStatusResponse> {
-    let is_standby = |it: &&Replica| {
-        it.standing() != Standing::Superseded && !group.is_active_member(it.node.node_id)
+    let is_standby = |replica: &&Replica| {
+        replica.standing() != Standing::Superseded && !group.is_active_member(replica.node.node_id)
     };
     if let Some(standby) = group.replicas.iter().find(is_standby) {
         return Ok(standby.status.clone());
@@ -83,7 +86,8 @@ async fn status_of(session: &Session, group: &Group) -> Result<GetStatusResponse
         Some(leader) => Replica::reach(session, leader).await,
         None => Err(anyhow::anyhow!("it has no leader, and no standby responds")),
     };
-    let fallback = |error| group.replicas.first().map(|it| it.status.clone()).ok_or(error);
+    let fallback =
+        |error| group.replicas.first().map(|replica| replica.status.clone()).ok_or(error);
     from_leader.map(|leader| leader.status).or_else(fallback)
 }
 
@@ -100,7 +104,7 @@ pub(super) fn loss_rows() -> Rows {
 
 pub(super) fn push_loss(rows: &mut Rows, status: &GetStatusResponse) {
     let leader = status.view.as_ref().map_or(0, |view| view.leader_id);
-    let up = status.standbys.iter().filter(|it| it.is_connected).count();
+    let up = status.standbys.iter().filter(|standby| standby.is_connected).count();
     let absent = if status.standbys.is_empty() { "-" } else { "unknown" };
     let of_loss = |text: fn(Loss) -> String| status.loss.map_or_else(|| absent.to_owned(), text);
     rows.push([

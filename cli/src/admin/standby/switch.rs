@@ -41,8 +41,9 @@ impl Switch {
         let groups = self.selection.groups(session).await?;
         super::missing::check(session, &self.selection, &groups).await?;
         let standbys =
-            all_or_none(join_all(groups.iter().map(|it| self.check(session, it))).await)?;
-        let names: Vec<&str> = standbys.iter().flatten().map(|it| &*it.node.broker).collect();
+            all_or_none(join_all(groups.iter().map(|group| self.check(session, group))).await)?;
+        let names: Vec<&str> =
+            standbys.iter().flatten().map(|standby| &*standby.node.broker).collect();
         if !self.dry_run && !names.is_empty() {
             let question =
                 format!("Make the region of {} active for {}", session.address(), names.join(", "));
@@ -81,7 +82,7 @@ impl Switch {
                     "active"
                 }
             };
-            let leader = result.as_ref().and_then(|it| it.as_ref().ok());
+            let leader = result.as_ref().and_then(|result| result.as_ref().ok());
             json.push(json!({ "broker": name, "state": state, "leader_id": leader }));
         }
         await_routes(session, &leaders).await;

@@ -21,8 +21,8 @@ pub(super) async fn skip(
 }
 
 pub(super) fn json(object: &DamagedObject) -> Value {
-    let ranges = object.ranges.iter().map(|it| {
-        json!({ "queue": it.queue_id, "first_offset": it.first_offset, "last_offset": it.last_offset })
+    let ranges = object.ranges.iter().map(|range| {
+        json!({ "queue": range.queue_id, "first_offset": range.first_offset, "last_offset": range.last_offset })
     });
     json!({
         "name": object.name,

@@ -34,7 +34,7 @@ impl Messages {
             for range in &object.ranges {
                 let ranges = queues.entry((object.topic.clone(), range.queue_id)).or_default();
                 let before = ranges.pop_if(|last| *last.end() + 1 == range.first_offset);
-                let first = before.map_or(range.first_offset, |it| *it.start());
+                let first = before.map_or(range.first_offset, |before| *before.start());
                 ranges.push(first..=range.last_offset);
             }
         }
@@ -42,7 +42,7 @@ impl Messages {
     }
 
     fn count(&self) -> u64 {
-        self.0.values().flatten().map(|it| it.end() + 1 - it.start()).sum()
+        self.0.values().flatten().map(|range| range.end() + 1 - range.start()).sum()
     }
 
     fn topics(&self) -> String {
@@ -75,8 +75,9 @@ pub(super) async fn run(
     let counter = progress::counter("objects verified");
     verify(session, request, &mut found, &counter).await?;
     counter.finish_and_clear();
-    let unavailable: Vec<_> = found.damaged.extract_if(.., |it| it.is_unavailable).collect();
-    found.damaged.retain(|it| !it.skipped && !it.is_local);
+    let unavailable: Vec<_> =
+        found.damaged.extract_if(.., |object| object.is_unavailable).collect();
+    found.damaged.retain(|object| !object.skipped && !object.is_local);
     if !found.damaged.is_empty() {
         let lost = Messages::of(&found.damaged);
         confirmation.get(&format!(
@@ -88,7 +89,7 @@ pub(super) async fn run(
     }
 
     let counter = progress::counter("objects skipped");
-    let skips = stream::iter(&found.damaged).map(|it| skip(session, broker, &it.name));
+    let skips = stream::iter(&found.damaged).map(|object| skip(session, broker, &object.name));
     let mut skips = skips.buffered(CONCURRENT_SKIPS);
     let mut skipped = Vec::new();
     let mut errors = Errors::default();

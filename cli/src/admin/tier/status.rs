@@ -56,18 +56,18 @@ impl Status {
 }
 
 fn to_json(broker: &str, status: &TierStatusResponse) -> Value {
-    let topics = status.topics.iter().map(|it| {
+    let topics = status.topics.iter().map(|topic| {
         json!({
-            "topic": it.topic,
-            "uploads": it.uploads,
-            "local_time_ms": it.local_time_ms,
-            "local_bytes": it.local_bytes,
-            "objects": it.objects,
-            "tiered_bytes": it.tiered_bytes,
-            "offloaded_messages": it.offloaded_messages,
-            "offloaded_bytes": it.offloaded_bytes,
-            "pending_messages": it.pending_messages,
-            "upload_lag_ms": it.upload_lag_ms,
+            "topic": topic.topic,
+            "uploads": topic.uploads,
+            "local_time_ms": topic.local_time_ms,
+            "local_bytes": topic.local_bytes,
+            "objects": topic.objects,
+            "tiered_bytes": topic.tiered_bytes,
+            "offloaded_messages": topic.offloaded_messages,
+            "offloaded_bytes": topic.offloaded_bytes,
+            "pending_messages": topic.pending_messages,
+            "upload_lag_ms": topic.upload_lag_ms,
         })
     });
     json!({
@@ -120,16 +120,20 @@ fn topic_rows(status: &TierStatusResponse) -> Rows {
         "upload lag",
         "local time",
     ]);
-    for it in &status.topics {
+    for topic in &status.topics {
         rows.push([
-            it.topic.clone(),
-            HumanBytes(it.local_bytes).to_string(),
-            HumanBytes(it.tiered_bytes).to_string(),
-            it.objects.to_string(),
-            it.offloaded_messages.to_string(),
-            it.pending_messages.to_string(),
-            if it.uploads { format!("{} s", it.upload_lag_ms / 1000) } else { "no uploads".into() },
-            match it.local_time_ms {
+            topic.topic.clone(),
+            HumanBytes(topic.local_bytes).to_string(),
+            HumanBytes(topic.tiered_bytes).to_string(),
+            topic.objects.to_string(),
+            topic.offloaded_messages.to_string(),
+            topic.pending_messages.to_string(),
+            if topic.uploads {
+                format!("{} s", topic.upload_lag_ms / 1000)
+            } else {
+                "no uploads".into()
+            },
+            match topic.local_time_ms {
                 0 => "default".into(),
                 u64::MAX => "forever".into(),
                 ms => in_words(ms),

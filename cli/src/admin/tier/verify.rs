@@ -53,7 +53,7 @@ impl Verify {
                 "messages": total.messages,
                 "damaged": total.damaged.iter().map(damage::json).collect::<Value>(),
             }));
-            let unavailable = total.damaged.iter().filter(|it| it.is_unavailable).count();
+            let unavailable = total.damaged.iter().filter(|object| object.is_unavailable).count();
             let note = if result.is_ok() && unavailable == 0 { "" } else { " (incomplete)" };
             rows.push([
                 broker.clone(),
@@ -70,12 +70,14 @@ impl Verify {
         counter.finish_and_clear();
         let report = Report::new(json!({ "brokers": json, "errors": errors.json() })).rows(rows);
         let report = damaged.iter().fold(report, damage::describe);
-        let unavailable = damaged.iter().filter(|it| it.is_unavailable).count();
-        Ok(errors.add_to(match damaged.iter().filter(|it| !it.skipped).count() - unavailable {
-            0 if unavailable == 0 => report,
-            0 => report.not_done(format!("objects that the store refuses: {unavailable}")),
-            count => report.failing(format!("missing or corrupt objects: {count}")),
-        }))
+        let unavailable = damaged.iter().filter(|object| object.is_unavailable).count();
+        Ok(errors.add_to(
+            match damaged.iter().filter(|object| !object.skipped).count() - unavailable {
+                0 if unavailable == 0 => report,
+                0 => report.not_done(format!("objects that the store refuses: {unavailable}")),
+                count => report.failing(format!("missing or corrupt objects: {count}")),
+            },
+        ))
     }
 }
 
@@ -89,8 +91,11 @@ pub(crate) async fn first_findings(session: &Session, broker: &str) -> Vec<Strin
     let hidden = ProgressBar::hidden();
     let verifying = verify(session, request, &mut total, &hidden);
     let result = tokio::time::timeout(FIRST_FINDINGS_TIME, verifying).await;
-    let found =
-        total.damaged.iter().filter(|it| !it.skipped).fold(Report::default(), damage::describe);
+    let found = total
+        .damaged
+        .iter()
+        .filter(|object| !object.skipped)
+        .fold(Report::default(), damage::describe);
     let mut lines: Vec<String> = found.text().lines().map(str::to_owned).collect();
     match result {
         Ok(Ok(())) => {}

@@ -34,12 +34,12 @@ pub(crate) async fn list(session: &Session, topic: &str) -> Result<Vec<QueueConf
 }
 
 pub(crate) fn as_json(queues: &[QueueConfig]) -> Value {
-    let of_broker = |it: &QueueConfig| {
+    let of_broker = |config: &QueueConfig| {
         json!({
-            "broker": it.broker_name,
-            "read_queues": it.read_queues,
-            "write_queues": it.write_queues,
-            "permission": it.allowed().as_str_name(),
+            "broker": config.broker_name,
+            "read_queues": config.read_queues,
+            "write_queues": config.write_queues,
+            "permission": config.allowed().as_str_name(),
         })
     };
     queues.iter().map(of_broker).collect()
@@ -48,19 +48,19 @@ pub(crate) fn as_json(queues: &[QueueConfig]) -> Value {
 /// Adds a table of the counts to a report, if read and write counts or permissions differ.
 pub(crate) fn shown(report: Report, queues: &[QueueConfig], held: &[QueueInfo]) -> Report {
     let report = unread(queues, held).into_iter().fold(report, Report::line);
-    let is_plain = |it: &QueueConfig| {
-        it.read_queues == it.write_queues && it.permission == queues[0].permission
+    let is_plain = |config: &QueueConfig| {
+        config.read_queues == config.write_queues && config.permission == queues[0].permission
     };
     if queues.iter().all(is_plain) {
         return report;
     }
     let mut rows = Rows::new(["broker", "read queues", "write queues", "permission"]);
-    for it in queues {
+    for config in queues {
         rows.push([
-            it.broker_name.clone(),
-            it.read_queues.to_string(),
-            it.write_queues.to_string(),
-            it.allowed().as_str_name().to_owned(),
+            config.broker_name.clone(),
+            config.read_queues.to_string(),
+            config.write_queues.to_string(),
+            config.allowed().as_str_name().to_owned(),
         ]);
     }
     report.rows(rows)

@@ -43,8 +43,9 @@ impl Reassign {
         let target = hosts.find(|host| host.broker_name == broker).unwrap_or_default();
         let queues = target.write_queues();
         let before = queue_counts::list(session, self.topic.as_str()).await?;
-        let has_moved =
-            before.iter().any(|it| it.broker_name == broker && it.write_queues == queues);
+        let has_moved = before
+            .iter()
+            .any(|config| config.broker_name == broker && config.write_queues == queues);
         if !has_moved {
             let topic = &self.topic;
             self.confirmation
@@ -53,7 +54,8 @@ impl Reassign {
         }
         let moved = specs::alter(session, self.request(&broker, false)).await?.topic;
         let counts = queue_counts::of_spec(moved);
-        let former = counts.iter().map(|it| it.broker_name.as_str()).filter(|it| *it != broker);
+        let former =
+            counts.iter().map(|config| config.broker_name.as_str()).filter(|name| *name != broker);
         let former: Vec<_> = former.collect();
         let json = json!({
             "topic": self.topic.as_str(), "broker": broker, "queues": queues, "history_on": former,

@@ -404,7 +404,8 @@ impl Status {
         let mut json =
             json!({ "topic": topic, "queues": json, "brokers": queue_counts::as_json(&counts) });
         if !response.topic.is_some_and(|topic| has_type(&topic, MessageType::Lite)) {
-            let settings = counts.iter().find_map(|it| it.keys.as_ref()?.deduplication.as_ref());
+            let settings =
+                counts.iter().find_map(|config| config.keys.as_ref()?.deduplication.as_ref());
             let mut lines = vec![line];
             if let Some(settings) = settings {
                 json["dedup"] = dedup::as_json(settings);

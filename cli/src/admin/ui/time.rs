@@ -156,7 +156,8 @@ fn without_zone(text: &str) -> Option<TimeArg> {
 fn of_number(number: u64) -> Result<TimeArg> {
     let digits = number.to_string();
     // Scripts write these for "no end".
-    let is_endless = number >= i64::MAX.cast_unsigned() || digits.bytes().all(|it| it == b'9');
+    let is_endless =
+        number >= i64::MAX.cast_unsigned() || digits.bytes().all(|digit| digit == b'9');
     let looks_like = match digits.len() {
         _ if is_endless => return Ok(TimeArg::At(Timestamp(number))),
         ..=7 | 13 => return Ok(TimeArg::At(Timestamp(number))),

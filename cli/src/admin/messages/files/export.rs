@@ -100,7 +100,8 @@ impl Export {
         if path.symlink_metadata().is_ok_and(|known| !known.is_file()) {
             return self.write(session, topic, File::create(path)?).await;
         }
-        let directory = path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."));
+        let directory =
+            path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
         let mut builder = tempfile::Builder::new();
         builder.prefix(".export-").permissions(Permissions::from_mode(0o666));
         let partial = builder.tempfile_in(directory)?;
@@ -169,5 +170,5 @@ fn warn_of_copies(left_out: u64, are_all_marked: bool) {
 }
 
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe)
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }

@@ -93,7 +93,8 @@ pub(super) fn detect(file: &File) -> Result<Format> {
         return Ok(Format::Lines);
     }
     let line = lines.line.trim_ascii();
-    let has_body = |it: &Map<_, _>| it.contains_key("body") || it.contains_key("body_base64");
+    let has_body =
+        |object: &Map<_, _>| object.contains_key("body") || object.contains_key("body_base64");
     let doubt = match serde_json::from_slice::<Map<String, Value>>(line) {
         Ok(object) if !has_body(&object) => return check_plain(lines),
         Ok(_) => match serde_json::from_slice::<Record>(line) {
@@ -272,7 +273,7 @@ mod tests {
         let topic = "t".parse()?;
         let batch = Input::new(&file, &topic, detect(&file)?, false)?.next_batch(BatchSize::MAX)?;
         let messages = batch.into_iter().flat_map(|batch| batch.messages);
-        Ok(messages.map(|it| Message::decode(it.message).unwrap()).collect())
+        Ok(messages.map(|entry| Message::decode(entry.message).unwrap()).collect())
     }
 
     #[test]

@@ -84,14 +84,14 @@ impl Record {
         };
         Self {
             id: Some(system.message_id),
-            topic: letter.as_ref().map_or(topic.as_str(), |it| &it.origin_topic).to_owned(),
+            topic: letter.as_ref().map_or(topic.as_str(), |letter| &letter.origin_topic).to_owned(),
             broker: stored.broker_name,
             queue: Some(stored.queue_id),
             offset: stored.offset,
             stored_ms: stored.stored_ms,
             group: letter.as_ref().and(proto::name::owning_group(topic.as_str())).map(Into::into),
-            attempts: letter.as_ref().map(|it| it.attempts),
-            resent: letter.as_ref().map(|it| it.resent),
+            attempts: letter.as_ref().map(|letter| letter.attempts),
+            resent: letter.as_ref().map(|letter| letter.resent),
             born_ms: system.born_timestamp.map(|time| Timestamp::from(&time).0),
             born_host: system.born_host,
             tag: system.tag,

@@ -63,8 +63,10 @@ impl<'a> OldCluster<'a> {
         let names: BTreeSet<_> = listings.iter().flat_map(ClusterInfo::rocketmq_brokers).collect();
         known.seen.extend(names.iter().map(|(_, name)| (*name).to_owned()));
         let mut missing = BTreeMap::new();
-        for name in
-            known.seen.iter().filter(|name| names.iter().all(|(_, it)| *it != name.as_str()))
+        for name in known
+            .seen
+            .iter()
+            .filter(|name| names.iter().all(|(_, listed)| *listed != name.as_str()))
         {
             let reason = format!(
                 "{name} is not registered with RocketMQ's NameServers, and may have messages; start \
@@ -140,7 +142,10 @@ impl<'a> OldCluster<'a> {
 
     /// The readable brokers that have the topic.
     pub(crate) fn hosts(&self, topic: &str) -> Vec<(&OldBroker<'a>, &TopicConfig)> {
-        self.brokers.iter().filter_map(|it| Some((it, it.topics().get(topic)?))).collect()
+        self.brokers
+            .iter()
+            .filter_map(|broker| Some((broker, broker.topics().get(topic)?)))
+            .collect()
     }
 
     async fn group(&self, broker: &OldBroker<'_>, name: &str) -> Result<Arc<Group>> {
@@ -192,7 +197,7 @@ impl<'a> OldCluster<'a> {
                 // A broker that has just started knows fewer members.
                 if found
                     .get(&name)
-                    .is_none_or(|it| it.members(topic).len() < group.members(topic).len())
+                    .is_none_or(|known| known.members(topic).len() < group.members(topic).len())
                 {
                     found.insert(name, group);
                 }

@@ -140,7 +140,7 @@ struct QueueInfo {
 
 impl RunningInfo {
     pub(crate) fn is_orderly(&self) -> bool {
-        self.properties.get("PROP_CONSUMEORDERLY").is_some_and(|it| it == "true")
+        self.properties.get("PROP_CONSUMEORDERLY").is_some_and(|value| value == "true")
     }
 
     /// Whether it follows the topic's queues. A consumer that assigns them itself may report a
@@ -148,13 +148,13 @@ impl RunningInfo {
     pub(crate) fn subscribes_to(&self, topic: &str) -> bool {
         let only_reported =
             self.properties.get("subscriptionsForHeartbeat").and_then(Value::as_str);
-        self.subscription_set.iter().any(|it| it.topic == topic)
-            && !only_reported.is_some_and(|it| it.contains(&format!("topic={topic},")))
+        self.subscription_set.iter().any(|subscription| subscription.topic == topic)
+            && !only_reported.is_some_and(|reported| reported.contains(&format!("topic={topic},")))
     }
 
     /// Whether a broker assigns its queues.
     pub(crate) fn pops(&self) -> bool {
-        self.properties.get("clientRebalance").is_some_and(|it| it == "false")
+        self.properties.get("clientRebalance").is_some_and(|value| value == "false")
     }
 
     /// Its offset in each queue of the topic that it reads, by broker name and queue id.

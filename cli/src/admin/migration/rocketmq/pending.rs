@@ -81,7 +81,7 @@ impl Inventory {
             }
             if count > 0 {
                 let reader =
-                    group.as_ref().map(|it| format!(" for group {it}")).unwrap_or_default();
+                    group.as_ref().map(|group| format!(" for group {group}")).unwrap_or_default();
                 let text = format!("{count} {} on {broker}{reader}", kind.plural());
                 self.pending.push(Pending { topic: Some(topic), group, text });
             }
@@ -151,7 +151,9 @@ impl Scans {
         for queue in system_queues(broker).await? {
             let held = broker.range(queue.topic, queue.id).await?;
             let wanted = queue.from.max(held.start)..held.end;
-            if let Some(topic) = queue.group.and_then(|it| pop::retried_topic(queue.topic, it)) {
+            if let Some(topic) =
+                queue.group.and_then(|group| pop::retried_topic(queue.topic, group))
+            {
                 tally.add(queue.kind, topic, queue.group, wanted.end.saturating_sub(wanted.start));
                 continue;
             }
@@ -165,7 +167,7 @@ impl Scans {
                 found.is_partial |= outcome.is_ok();
                 let may_hide_pops = outcome.is_err() && queue.group.is_none();
                 let reason =
-                    outcome.err().map_or("not read yet".to_owned(), |it| format!("{it:#}"));
+                    outcome.err().map_or("not read yet".to_owned(), |error| format!("{error:#}"));
                 let text = format!(
                     "{count} messages in {} on {name} may be pending: {reason}",
                     queue.topic
@@ -250,7 +252,7 @@ impl Scan {
             for message in &batch.messages {
                 let due = message
                     .property(TIMER_OUT_MS)
-                    .and_then(|it| it.parse().ok())
+                    .and_then(|value| value.parse().ok())
                     .unwrap_or(u64::MAX);
                 if due >= queue.due_from {
                     for content in contents(queue, message)? {

@@ -41,8 +41,8 @@ impl Specs {
         };
         Failure::of(listed.error)?;
         Ok(Self {
-            topics: listed.topics.into_iter().map(|it| (it.topic.clone(), it)).collect(),
-            groups: listed.groups.into_iter().map(|it| (it.group.clone(), it)).collect(),
+            topics: listed.topics.into_iter().map(|spec| (spec.topic.clone(), spec)).collect(),
+            groups: listed.groups.into_iter().map(|spec| (spec.group.clone(), spec)).collect(),
         })
     }
 }
@@ -116,7 +116,12 @@ fn check_tracing(
 }
 
 fn forgotten_keys(response: &AlterSpecResponse) -> Option<String> {
-    let before = response.differences.iter().find(|it| it.key == "dedup_key")?.old.as_ref()?;
+    let before = response
+        .differences
+        .iter()
+        .find(|difference| difference.key == "dedup_key")?
+        .old
+        .as_ref()?;
     let topic = &response.topic.as_ref()?.topic;
     Some(format!(
         "{topic} forgets the keys ({before}) in its window, so repeats of those messages are stored again"

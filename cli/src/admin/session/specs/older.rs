@@ -87,7 +87,11 @@ fn invalid(error: impl std::fmt::Display) -> Failure {
 async fn alter_topic(session: &Session, spec: TopicSpec) -> Result<AlterSpecResponse, Failure> {
     let mut scoped = session.clone();
     scoped.scope.topic = Some(validate_topic(&spec).map_err(invalid)?);
-    if spec.hosts.iter().any(|it| it.options.as_ref().is_some_and(|it| it.local_time_ms() > 0)) {
+    if spec
+        .hosts
+        .iter()
+        .any(|host| host.options.as_ref().is_some_and(|options| options.local_time_ms() > 0))
+    {
         let address = session.address();
         return Err(invalid(format!("{address} runs an earlier release, without a local time")));
     }
@@ -96,18 +100,20 @@ async fn alter_topic(session: &Session, spec: TopicSpec) -> Result<AlterSpecResp
         return Err(invalid(format!("{address} runs an earlier release, without traces")));
     }
     let mut listed = list!(scoped, list_topics, ListTopicsRequest {}).topics.into_iter();
-    let old = listed.find(|it| it.config.as_ref().is_some_and(|it| it.topic == spec.topic));
+    let old =
+        listed.find(|info| info.config.as_ref().is_some_and(|config| config.topic == spec.topic));
     let mut stored = StoredTopic { info: old.clone().unwrap_or_default(), ..Default::default() };
     let mut retention = Retention { topic: spec.topic.clone(), version: 0, ..stored.retention() };
     let mut hosts = spec.hosts.clone();
     if hosts.is_empty() && (old.is_none() || !spec.accepts.is_empty()) {
         hosts.push(TopicHost::default());
     }
-    let settings = |it: &TopicHost| (it.read_queues, it.write_queues, it.permission);
+    let settings = |host: &TopicHost| (host.read_queues, host.write_queues, host.permission);
     for hosts in hosts.chunk_by(|a, b| settings(a) == settings(b) && a.options == b.options) {
         let (info, queues) = put_route(session, &spec, hosts, &stored.info).await?;
         stored.info = info;
-        stored.queues = queues.into_iter().map(|it| (it.broker_name.clone(), it)).collect();
+        stored.queues =
+            queues.into_iter().map(|config| (config.broker_name.clone(), config)).collect();
     }
     if !spec.attributes.is_empty() {
         let old = attributes(session, LimitedKind::Topic, &spec.topic).await?;
@@ -138,9 +144,9 @@ async fn put_route(
     old: &TopicInfo,
 ) -> Result<(TopicInfo, Vec<QueueConfig>), Failure> {
     let host = &hosts[0];
-    let mut broker_names: Vec<_> = hosts.iter().map(|it| it.broker_name.clone()).collect();
+    let mut broker_names: Vec<_> = hosts.iter().map(|host| host.broker_name.clone()).collect();
     if broker_names == [""] {
-        broker_names = old.placement.iter().map(|it| it.broker_name.clone()).collect();
+        broker_names = old.placement.iter().map(|share| share.broker_name.clone()).collect();
     }
     let mut request = UpdateTopicRequest::default();
     request.topic.clone_from(&spec.topic);

@@ -34,7 +34,8 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<GroupSpec> {
     if let Some(attributes) = node.get("attributes")? {
         attributes.known_keys(AllGroupAttributes::NAMES)?;
     }
-    let disabled = |key| optional(node, key, flag).map(|enabled| enabled.map(|it| !it));
+    let disabled =
+        |key| optional(node, key, flag).map(|enabled| enabled.map(|is_enabled| !is_enabled));
     let mut spec = GroupSpec::default();
     name.clone_into(&mut spec.group);
     spec.enabled = optional(node, "enabled", flag)?;

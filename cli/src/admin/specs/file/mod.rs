@@ -114,8 +114,8 @@ impl Wanted {
                     for (key, kind) in QUOTA_KINDS {
                         let Some(entries) = section.get(key)? else { continue };
                         let key = |name: &str| (kind, name.to_owned());
-                        reader.add(entries, &mut self.quotas, key, |name, it| {
-                            quota(kind, name, it)
+                        reader.add(entries, &mut self.quotas, key, |name, node| {
+                            quota(kind, name, node)
                         })?;
                     }
                 }

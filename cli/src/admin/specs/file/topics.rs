@@ -85,7 +85,10 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<WantedTopic> {
     let mut checked = spec.clone();
     checked.hosts.extend(spec.hosts.is_empty().then(|| any_host.clone()));
     validate_topic(&checked)?;
-    ensure!(checked.hosts.iter().any(|it| it.write_queues() > 0), "a topic has at least one queue");
+    ensure!(
+        checked.hosts.iter().any(|host| host.write_queues() > 0),
+        "a topic has at least one queue"
+    );
     Ok(WantedTopic { spec, any_host })
 }
 
@@ -159,7 +162,9 @@ fn host(node: &Node, usual: &TopicHost) -> Result<TopicHost> {
 
 fn permission(text: &str) -> Result<i32, String> {
     let all = [Permission::ReadWrite, Permission::Read, Permission::Write, Permission::None];
-    let found =
-        all.map(i32::from).into_iter().find(|it| permission_word(*it) == text.to_lowercase());
+    let found = all
+        .map(i32::from)
+        .into_iter()
+        .find(|permission| permission_word(*permission) == text.to_lowercase());
     found.ok_or_else(|| format!("{text:?} is not read_write, read, write or none"))
 }

@@ -23,7 +23,9 @@ pub(super) fn parse(
     secrets: Option<&Path>,
 ) -> Result<Account> {
     acl::check_user_name(name)?;
-    if let Some((_, line, _)) = node.entries()?.iter().find(|it| SECRET_KEYS.contains(&&*it.0)) {
+    if let Some((_, line, _)) =
+        node.entries()?.iter().find(|entry| SECRET_KEYS.contains(&&*entry.0))
+    {
         bail!("line {line}: a secret key does not belong here; use secret_file or secret_env");
     }
     node.known_keys(&KEYS)?;
@@ -52,10 +54,12 @@ fn secret(name: &str, node: &Node, file: &Path, secrets: Option<&Path>) -> Resul
             let text = env::var(&variable).ok();
             text.with_context(|| format!("the variable {variable} is not set"))?
         }
-        (None, None) => match secrets.map(|it| it.join(name)).filter(|path| path.is_file()) {
-            Some(path) => read(&path)?,
-            None => return Ok(None),
-        },
+        (None, None) => {
+            match secrets.map(|directory| directory.join(name)).filter(|path| path.is_file()) {
+                Some(path) => read(&path)?,
+                None => return Ok(None),
+            }
+        }
     };
     let key = text.trim().to_owned();
     let is_text = !key.contains(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER);
@@ -69,7 +73,11 @@ fn policies(node: &Node) -> Result<Vec<Policy>> {
     let list = |key| -> Result<Vec<String>> {
         let items = given(node, key)?.map_or(&[][..], Node::items);
         let texts = items.iter().map(Node::text).collect::<Result<Vec<_>>>()?;
-        Ok(texts.iter().flat_map(|it| it.split(',')).map(|it| it.trim().to_owned()).collect())
+        Ok(texts
+            .iter()
+            .flat_map(|text| text.split(','))
+            .map(|item| item.trim().to_owned())
+            .collect())
     };
     let resources = list("resource")?;
     let policy = Policy {
