@@ -212,11 +212,11 @@ impl Scope {
 }
 
 fn with_damage(report: Report, damage: &[String]) -> Report {
-    match damage.is_empty() {
-        true => report,
-        false => damage
-            .iter()
-            .fold(report, Report::line)
-            .failing("a backup is unreadable, incomplete or corrupt"),
+    if damage.is_empty() {
+        return report;
     }
+    damage
+        .iter()
+        .fold(report, Report::line)
+        .failing("a backup is unreadable, incomplete or corrupt")
 }

@@ -88,14 +88,11 @@ impl Retire {
         let json = json!({
             "broker": broker, "retired": true, "removed": removed, "pending": [], "deleted_messages": deleted,
         });
-        let report = match removed.is_empty() {
-            true => Report::new(json),
-            false => {
-                let topics = write_permission::listed(&removed);
-                Report::new(json)
-                    .line(format!("removed {topics}, with {deleted} consumed messages"))
-            }
-        };
+        let mut report = Report::new(json);
+        if !removed.is_empty() {
+            let topics = write_permission::listed(&removed);
+            report = report.line(format!("removed {topics}, with {deleted} consumed messages"));
+        }
         Ok(report.line(format!("{broker} is retired: it hosts no topic, and can be stopped")))
     }
 }

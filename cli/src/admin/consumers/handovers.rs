@@ -85,9 +85,10 @@ impl Release {
         let released = response.released;
         let report =
             Report::new(json!({ "released": released.iter().map(held_json).collect::<Vec<_>>() }));
-        let report = match released.is_empty() {
-            true => report.line("no queue was released"),
-            false => report.line("these queues no longer wait:").rows(held_rows(&released)),
+        let report = if released.is_empty() {
+            report.line("no queue was released")
+        } else {
+            report.line("these queues no longer wait:").rows(held_rows(&released))
         };
         with_error(report, response.error)
     }

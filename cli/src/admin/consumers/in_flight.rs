@@ -60,11 +60,16 @@ impl List {
         let truncated = response.truncated;
         let json = json!({ "group": group, "messages": json, "truncated": truncated });
         let report = Report::new(json).rows(rows);
-        Ok(match truncated {
-            true if self.max < BROKER_LIMIT => report.line("there are more; see -m"),
-            true => report.line("there are more than a broker lists; choose a topic with -t"),
-            false => report,
-        })
+        if !truncated {
+            return Ok(report);
+        }
+
+        let advice = if self.max < BROKER_LIMIT {
+            "there are more; see -m"
+        } else {
+            "there are more than a broker lists; choose a topic with -t"
+        };
+        Ok(report.line(advice))
     }
 }
 

@@ -154,11 +154,13 @@ impl Consume {
             }
             for message in more {
                 next.insert(message.queue().clone(), message.offset() + 1);
-                match is_wanted(&message) {
-                    true if tags.matches(message.tag()) => messages.push(message),
-                    true => filtered += 1,
+                if !is_wanted(&message) {
                     // The rest of this queue is past the end time too.
-                    false => consumer.pause(message.queue()),
+                    consumer.pause(message.queue());
+                } else if tags.matches(message.tag()) {
+                    messages.push(message);
+                } else {
+                    filtered += 1;
                 }
             }
         }

@@ -180,9 +180,10 @@ impl ByKey {
         let mut found = Found::of(query(session, request.clone()).await)?;
         found.complete(session, &request, request.max.max(1) as usize).await;
         let Found { response, problem } = found;
-        let advice = match response.messages.len() < request.max as usize {
-            true => "narrow the time, or read all with exportMessages -k",
-            false => RAISE_LIMIT,
+        let advice = if response.messages.len() < request.max as usize {
+            "narrow the time, or read all with exportMessages -k"
+        } else {
+            RAISE_LIMIT
         };
         let report = list(&response, false, advice);
         match problem {
@@ -384,10 +385,12 @@ pub(super) fn list(response: &QueryMessagesResponse, bodies: bool, advice: &str)
         rows.push(row(stored, bodies));
     }
     let report = report.rows(rows);
-    match response.truncated {
-        true if response.messages.is_empty() => report.line(INCOMPLETE),
-        true => report.line(format!("there may be more: {advice}")),
-        false => report,
+    if !response.truncated {
+        report
+    } else if response.messages.is_empty() {
+        report.line(INCOMPLETE)
+    } else {
+        report.line(format!("there may be more: {advice}"))
     }
 }
 

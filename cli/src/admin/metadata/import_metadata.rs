@@ -90,9 +90,11 @@ fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
             "status": status.name(),
         }));
         let counts = placement.iter().map(|share| share.queues.to_string());
-        let queues = match placement.iter().all(|share| share.queues == config.queues) {
-            true => format!("{} x {}", placement.len(), config.queues),
-            false => counts.collect::<Vec<_>>().join(" + "),
+        let is_even = placement.iter().all(|share| share.queues == config.queues);
+        let queues = if is_even {
+            format!("{} x {}", placement.len(), config.queues)
+        } else {
+            counts.collect::<Vec<_>>().join(" + ")
         };
         topic_rows.push([config.topic.clone(), kind, permission, queues, status.name().into()]);
     }
@@ -136,8 +138,9 @@ fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
     let topics = count(&plan.topics, Status::New);
     let groups = count(&plan.groups, Status::New);
     let new = format!("{topics} topics and {groups} consumer groups");
-    report.line(match dry_run {
-        true => format!("dry run: {new} would be created; nothing was changed"),
-        false => format!("{new} created"),
+    report.line(if dry_run {
+        format!("dry run: {new} would be created; nothing was changed")
+    } else {
+        format!("{new} created")
     })
 }

@@ -208,10 +208,13 @@ impl Check {
                     format!("group {name} pops or uses Apache's proxy; use the cut-over"),
                 );
             } else if members.is_empty() {
-                let state = match topic.old.has_proxy() {
-                    _ if group.is_online() => "not subscribed: finish waits until it reads here",
-                    true => "offline or behind Apache's proxy: finish waits until it reads here",
-                    false => "offline: finish waits for its backlog",
+                let has_proxy = topic.old.has_proxy();
+                let state = if group.is_online() {
+                    "not subscribed: finish waits until it reads here"
+                } else if has_proxy {
+                    "offline or behind Apache's proxy: finish waits until it reads here"
+                } else {
+                    "offline: finish waits for its backlog"
                 };
                 self.note("clients", format!("group {name} is {state}"));
             } else if group.broadcasts() {

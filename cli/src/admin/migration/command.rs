@@ -234,9 +234,10 @@ impl MoveTopic {
     /// Whether to wait for a stopped broker first, because a move begins with the topics, queues
     /// and consumer groups of all brokers. Not while a hold needs the command.
     fn needs_all_brokers(&self, old: &OldCluster<'_>, new: &NewCluster<'_>) -> bool {
-        let names = match self.all {
-            true => &old.user_topics() | &new.moved_topics(),
-            false => self.topics.iter().cloned().collect(),
+        let names = if self.all {
+            &old.user_topics() | &new.moved_topics()
+        } else {
+            self.topics.iter().cloned().collect()
         };
         self.action != Action::Rollback
             && !self.force

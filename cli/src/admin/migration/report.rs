@@ -77,19 +77,22 @@ impl Status {
     }
 
     pub(super) fn report(&self) -> Report {
-        match self.is_complete {
-            true => self.details().line("all topics have moved: stop RocketMQ's brokers once moveTopic verify --all succeeds"),
-            false => self.details(),
+        if !self.is_complete {
+            return self.details();
         }
+        self.details().line(
+            "all topics have moved: stop RocketMQ's brokers once moveTopic verify --all succeeds",
+        )
     }
 
     /// The report of `verify`.
     pub(super) fn verdict(&self) -> Report {
-        match self.is_complete {
-            true => self.details().line(
+        if self.is_complete {
+            self.details().line(
                 "RocketMQ's brokers can be stopped; keep its NameServers while clients use them",
-            ),
-            false => self.details().failing("RocketMQ's brokers cannot be stopped yet"),
+            )
+        } else {
+            self.details().failing("RocketMQ's brokers cannot be stopped yet")
         }
     }
 

@@ -49,9 +49,10 @@ pub(super) async fn left_to_do(topic: &Topic<'_>, cache: &mut Cache) -> Result<V
     let side = if stage.sends_to_raftmq() { Side::RocketMq } else { Side::RaftMq };
     topic.verify_routes(side, false).await?;
     let mut left = topic.backlog(side, &topic.queues(side).await?, None, cache).await?;
-    left.extend(match stage <= Stage::Announced {
-        true => topic.absent_consumers(side).await?,
-        false => topic.pending(side, cache).await?,
+    left.extend(if stage <= Stage::Announced {
+        topic.absent_consumers(side).await?
+    } else {
+        topic.pending(side, cache).await?
     });
     if stage == Stage::Switched {
         left.extend(topic.unproven_readers(cache).await?);

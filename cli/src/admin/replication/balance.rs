@@ -43,13 +43,14 @@ impl Balance {
         let mut rows = Rows::new(["broker", "from", "to", "node", "result"]);
         let mut json = Vec::new();
         for wanted in &moves {
-            let result = match self.dry_run {
-                true => "would lead".to_owned(),
+            let result = if self.dry_run {
+                "would lead".to_owned()
+            } else {
                 // A failed transfer does not stop the others.
-                false => match transfer(session, wanted).await {
+                match transfer(session, wanted).await {
                     Ok(leader) => format!("node {leader} leads"),
                     Err(failure) => failure.to_string(),
-                },
+                }
             };
             json.push(json!({ "broker": wanted.broker, "node_id": wanted.to, "result": result }));
             rows.push([
@@ -61,9 +62,10 @@ impl Balance {
             ]);
         }
         let report = Report::new(json!({ "moves": json }));
-        Ok(match moves.is_empty() {
-            true => report.line("leadership is spread as evenly as it can be"),
-            false => report.rows(rows),
+        Ok(if moves.is_empty() {
+            report.line("leadership is spread as evenly as it can be")
+        } else {
+            report.rows(rows)
         })
     }
 }
@@ -85,9 +87,8 @@ fn plan(groups: &[GroupStatus]) -> Vec<PlannedTransfer> {
         hosts.any(|other| Some(other) != first)
     });
     // If all nodes share one machine, node ids take the place of hosts.
-    let host_of = |node: &NodeStatus| match by_host {
-        true => host(node).to_owned(),
-        false => format!("node {}", node.node_id),
+    let host_of = |node: &NodeStatus| {
+        if by_host { host(node).to_owned() } else { format!("node {}", node.node_id) }
     };
     let mut leads: BTreeMap<String, usize> = BTreeMap::new();
     let mut leaders: BTreeMap<&str, u64> = BTreeMap::new();

@@ -107,9 +107,10 @@ impl Password {
         let given = match &self.password_file {
             None => self.password.clone(),
             Some(path) => {
-                let text = match path.as_os_str() == "-" {
-                    true => io::read_to_string(io::stdin()),
-                    false => fs::read_to_string(path),
+                let text = if path.as_os_str() == "-" {
+                    io::read_to_string(io::stdin())
+                } else {
+                    fs::read_to_string(path)
                 };
                 let text = text.with_context(|| format!("read {}", path.display()))?;
                 let secret = secret(text.trim_start_matches('\u{feff}'))?;

@@ -219,16 +219,21 @@ fn hosts(wanted: &WantedTopic, old: &[TopicHost], brokers: &[String]) -> Result<
     }
     for before in old {
         let name = &before.broker_name;
-        match hosts.iter().any(|host| host.broker_name == *name) {
-            true => {}
+        if hosts.iter().any(|host| host.broker_name == *name) {
+            continue;
+        }
+
+        if before.write_queues() == 0 {
             // It is being drained, and the entry does not ask to open it again.
-            false if before.write_queues() == 0 => hosts.push(before.clone()),
-            false if wanted.spec.hosts.is_empty() => hosts.push(on(name)),
-            false => bail!(
+            hosts.push(before.clone());
+        } else if wanted.spec.hosts.is_empty() {
+            hosts.push(on(name));
+        } else {
+            bail!(
                 "{} is also on {name}; list it, or drain it with `{name}: {{queues: 0}}` and remove \
                  it with deleteTopic -b",
                 wanted.spec.topic
-            ),
+            );
         }
     }
     // Surplus queues stay readable, unless the entry gives a read count.

@@ -249,18 +249,16 @@ pub(super) fn all_or_none<T>(checks: Vec<Result<T, Failure>>) -> Result<Vec<T>, 
     if failures.len() < checks.len() {
         text += ". With -b, the other broker groups go ahead alone";
     }
-    match failures.iter().any(|failure| matches!(failure, Failure::Rejected(_))) {
-        true => Err(Failure::Rejected(text)),
-        false => Err(Failure::NotDone(text)),
-    }
+    let is_rejected = failures.iter().any(|failure| matches!(failure, Failure::Rejected(_)));
+    if is_rejected { Err(Failure::Rejected(text)) } else { Err(Failure::NotDone(text)) }
 }
 
 /// Fails the command if a change did not go through for every broker group.
 pub(super) fn with_failures(report: Report, failures: &[&str]) -> Report {
-    match failures.is_empty() {
-        true => report,
-        false => report.not_done(format!("{}. The command can be repeated", failures.join(". "))),
+    if failures.is_empty() {
+        return report;
     }
+    report.not_done(format!("{}. The command can be repeated", failures.join(". ")))
 }
 
 /// It names the NameServer, because `-n` may list those of both regions.

@@ -65,9 +65,10 @@ impl Adopt {
         Failure::of(response.error)?;
         let directories = response.directories;
         let report = Report::new(json!({ "broker": broker, "directories": directories }));
-        Ok(report.line(match directories.is_empty() {
-            true => format!("{broker} already owns all its objects"),
-            false => format!("{broker} now owns {}", directories.join(", ")),
+        Ok(report.line(if directories.is_empty() {
+            format!("{broker} already owns all its objects")
+        } else {
+            format!("{broker} now owns {}", directories.join(", "))
         }))
     }
 }

@@ -45,15 +45,13 @@ impl Wipe {
             closed.push(put(session, topic, &broker, 0, None).await?);
         }
         let json = json!({ "broker": broker, "closed": closed, "alone": alone });
-        let line = match closed.is_empty() {
-            true => format!("nothing was closed on {broker}"),
-            false => format!("{broker} is no longer writable for {}", listed(&closed)),
+        let line = if closed.is_empty() {
+            format!("nothing was closed on {broker}")
+        } else {
+            format!("{broker} is no longer writable for {}", listed(&closed))
         };
         let report = Report::new(json).line(line);
-        Ok(match alone.is_empty() {
-            true => report,
-            false => report.failing(only_writable(&broker, &alone)),
-        })
+        Ok(if alone.is_empty() { report } else { report.failing(only_writable(&broker, &alone)) })
     }
 }
 
@@ -91,9 +89,10 @@ impl Add {
             let write = last.or(most).unwrap_or(0).max(1);
             opened.push(put(session, topic, &broker, write, permission).await?);
         }
-        let line = match opened.is_empty() {
-            true => format!("nothing was closed on {broker}"),
-            false => format!("{broker} is writable again for {}", listed(&opened)),
+        let line = if opened.is_empty() {
+            format!("nothing was closed on {broker}")
+        } else {
+            format!("{broker} is writable again for {}", listed(&opened))
         };
         Ok(Report::new(json!({ "broker": broker, "opened": opened })).line(line))
     }

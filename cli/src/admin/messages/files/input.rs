@@ -38,12 +38,11 @@ pub(super) enum Format {
 /// A file that can be read twice. Standard input, a pipe, GZIP and UTF-16 are first converted to a
 /// temporary file. `-` is standard input.
 pub(super) fn open(path: &Path) -> Result<File> {
-    let mut file = match path.as_os_str() == "-" {
-        true => spool(io::stdin().lock())?,
-        false => match File::open(path)? {
-            file if file.metadata()?.is_file() => file,
-            pipe => spool(pipe)?,
-        },
+    let mut file = if path.as_os_str() == "-" {
+        spool(io::stdin().lock())?
+    } else {
+        let opened = File::open(path)?;
+        if opened.metadata()?.is_file() { opened } else { spool(opened)? }
     };
     if first_bytes(&mut file)? == [0x1f, 0x8b] {
         file = spool(MultiGzDecoder::new(BufReader::new(file))).context("decompress it")?;

@@ -67,9 +67,10 @@ impl Group {
 
     /// Why it has no members for a topic.
     pub(crate) fn absence(&self) -> &'static str {
-        match self.is_online() {
-            true => "reports no subscription, so its queues and filter are unknown",
-            false => "is offline",
+        if self.is_online() {
+            "reports no subscription, so its queues and filter are unknown"
+        } else {
+            "is offline"
         }
     }
 
