@@ -93,8 +93,8 @@ macro_rules! commands {
             fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
                 let Some((name, flags)) = matches.subcommand() else { return Ok(()) };
                 match self {
-                    $($(Self::$name(it) if name.eq_ignore_ascii_case(stringify!($name)) => {
-                        <$args>::update_from_arg_matches(it, flags)
+                    $($(Self::$name(current) if name.eq_ignore_ascii_case(stringify!($name)) => {
+                        <$args>::update_from_arg_matches(current, flags)
                     })?)*
                     _ => Self::from_arg_matches(matches).map(|command| *self = command),
                 }

@@ -146,8 +146,9 @@ fn waiting(broker: &str, pending: &[Pending]) -> Report {
     for entry in pending {
         rows.push([entry.topic.clone(), entry.to_string()]);
         let kind = entry.kind().as_str_name().to_lowercase();
-        listed
-            .push(json!({ "topic": entry.topic, "kind": kind, "group": entry.group, "count": entry.count }));
+        listed.push(json!({
+            "topic": entry.topic, "kind": kind, "group": entry.group, "count": entry.count,
+        }));
     }
     let json = json!({ "broker": broker, "retired": false, "removed": [], "pending": listed });
     Report::new(json).rows(rows).failing(format!(

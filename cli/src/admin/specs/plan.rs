@@ -148,7 +148,7 @@ impl Drift {
     }
 
     pub(super) fn json(&self) -> Value {
-        let setting = |difference: &SpecDifference| json!({ "key": difference.key, "old": difference.old, "new": difference.new });
+        let setting = |change: &SpecDifference| json!({ "key": change.key, "old": change.old, "new": change.new });
         json!({
             "action": format!("{:?}", self.action).to_lowercase(),
             "kind": self.kind,

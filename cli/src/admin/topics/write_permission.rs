@@ -77,9 +77,10 @@ impl Add {
             let most = topic.placement.iter().map(|placement| placement.queues).max();
             let before = counts.iter().find(|config| config.topic == topic::name(&topic));
             let placement = before.and_then(|config| config.keys.as_ref()?.placement.as_ref());
-            if placement.is_some_and(|placement| {
+            let is_former = placement.is_some_and(|placement| {
                 placement.former.iter().any(|former| former.broker_name == broker)
-            }) {
+            });
+            if is_former {
                 continue;
             }
             let last = before.map(|config| config.last_write_queues).filter(|last| *last > 0);
