@@ -78,9 +78,8 @@ pub mod internal {
         listener::silent::SilentPorts,
         process::{build_info, log_level::mute_library, memory},
         remoting::{
-            client_reset::client_reset,
-            latency::{RequestLatencies, measure_requests},
-            lost_pulls::service::PullService,
+            client_reset::client_reset, latency::RequestLatencies,
+            lost_pulls::service::PullService, measure_requests,
         },
     };
 

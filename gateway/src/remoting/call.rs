@@ -357,8 +357,15 @@ impl ReplyTo {
     }
 
     fn record(&self, server: &Server, response_code: i32) {
-        let Self { code: request_code, received, has_waited, is_one_way, .. } = *self;
-        Completed { request_code, response_code, received, has_waited, is_one_way }.record(server);
+        let Some(latencies) = server.latencies.get() else { return };
+
+        latencies.record_remoting(&Completed {
+            request: code::name_of(self.code),
+            response_code,
+            received: self.received,
+            has_waited: self.has_waited,
+            is_one_way: self.is_one_way,
+        });
     }
 
     /// Whether the response only acknowledges a change.

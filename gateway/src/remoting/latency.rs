@@ -11,7 +11,6 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use super::{Remoting, request_code, server::Server};
 use crate::status::remoting::{name_of, of_grpc};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -28,12 +27,13 @@ struct Labels {
 pub struct RequestLatencies(Family<Labels, Histogram>);
 
 /// A remoting request whose response is ready.
-pub(super) struct Completed {
-    pub(super) request_code: i32,
-    pub(super) response_code: i32,
-    pub(super) received: Instant,
-    pub(super) has_waited: bool,
-    pub(super) is_one_way: bool,
+pub(crate) struct Completed {
+    /// The request code, as RocketMQ's metrics name it.
+    pub(crate) request: &'static str,
+    pub(crate) response_code: i32,
+    pub(crate) received: Instant,
+    pub(crate) has_waited: bool,
+    pub(crate) is_one_way: bool,
 }
 
 fn buckets() -> Histogram {
@@ -60,26 +60,19 @@ impl RequestLatencies {
         self.record(&labels, took);
     }
 
-    fn record(&self, labels: &Labels, took: Duration) {
-        self.0.get_or_create(labels).observe(took.as_secs_f64() * 1000.0);
-    }
-}
-
-/// Makes a server record the requests of its classic clients.
-pub fn measure_requests(remoting: &Remoting, latencies: Arc<RequestLatencies>) {
-    remoting.server.latencies.get_or_init(|| latencies);
-}
-
-impl Completed {
-    pub(super) fn record(self, server: &Server) {
-        let Some(latencies) = server.latencies.get() else { return };
+    /// Records a request of a classic client.
+    pub(crate) fn record_remoting(&self, completed: &Completed) {
         let labels = Labels {
             protocol_type: "remoting",
-            request_code: request_code::name_of(self.request_code),
-            response_code: name_of(self.response_code),
-            is_long_polling: self.has_waited,
-            result: if self.is_one_way { "oneway" } else { "success" },
+            request_code: completed.request,
+            response_code: name_of(completed.response_code),
+            is_long_polling: completed.has_waited,
+            result: if completed.is_one_way { "oneway" } else { "success" },
         };
-        latencies.record(&labels, self.received.elapsed());
+        self.record(&labels, completed.received.elapsed());
+    }
+
+    fn record(&self, labels: &Labels, took: Duration) {
+        self.0.get_or_create(labels).observe(took.as_secs_f64() * 1000.0);
     }
 }

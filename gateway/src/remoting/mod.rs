@@ -53,6 +53,7 @@ use tokio::{sync::Semaphore, task::JoinSet};
 pub(crate) use self::config::LISTENER_KEY;
 use self::{
     clients::Clients,
+    latency::RequestLatencies,
     leaders::Leaders,
     lost_pulls::{readers::Readers, replicas::Replicas, service::PullService},
     sends::lanes::Lanes,
@@ -164,6 +165,11 @@ impl Remoting {
             tokio::spawn(socket::serve(Arc::clone(&self.server), Arc::clone(&self.lanes), io));
         }
     }
+}
+
+/// Makes a server record the requests of its classic clients.
+pub fn measure_requests(remoting: &Remoting, latencies: Arc<RequestLatencies>) {
+    remoting.server.latencies.get_or_init(|| latencies);
 }
 
 impl fmt::Debug for Remoting {
