@@ -106,7 +106,8 @@ fn configure() -> tonic_prost_build::Builder {
 /// The full names of the messages from [`FIRST_EXTENSIBLE`] on.
 fn extensible_admin_types(set: &FileDescriptorSet) -> Vec<String> {
     let file = set.file.iter().find(|file| file.name() == ADMIN).expect("it was compiled");
-    let messages = file.message_type.iter().skip_while(|it| it.name() != FIRST_EXTENSIBLE);
+    let messages =
+        file.message_type.iter().skip_while(|message| message.name() != FIRST_EXTENSIBLE);
     messages.map(|message| format!(".{}.{}", file.package(), message.name())).collect()
 }
 

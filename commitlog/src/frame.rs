@@ -122,7 +122,8 @@ impl FrameHeader {
         const REVERSED_POLYNOMIAL: u32 = 0xdb71_0641;
         let mut out = self.encode();
         let difference = crc ^ Self::chain_of(&out);
-        let last = (0..32).fold(difference, |it, _| (it << 1) ^ ((it >> 31) * REVERSED_POLYNOMIAL));
+        let last =
+            (0..32).fold(difference, |crc, _| (crc << 1) ^ ((crc >> 31) * REVERSED_POLYNOMIAL));
         out[60..].copy_from_slice(&last.to_le_bytes());
         out[4..8].copy_from_slice(&crc.to_le_bytes());
         out

@@ -68,7 +68,8 @@ impl Reader {
             if inner.last.is_none_or(|last| index > last.index) {
                 return Some(inner.tail.end);
             }
-            if let Some(frame) = inner.cache.starting_at(index).and_then(|mut it| it.next()) {
+            if let Some(frame) = inner.cache.starting_at(index).and_then(|mut frames| frames.next())
+            {
                 return Some(LogOffset(frame.position.0 - FRAME_HEADER));
             }
             inner.segment_of(index)?.0

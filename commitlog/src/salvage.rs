@@ -111,7 +111,8 @@ impl Salvage {
             return Ok(SEGMENT_HEADER);
         }
         let Some(raw) = bytes.first_chunk() else { return Ok(room) };
-        let Some(header) = FrameHeader::decode(raw).ok().filter(|it| it.offset.0 == offset) else {
+        let Some(header) = FrameHeader::decode(raw).ok().filter(|header| header.offset.0 == offset)
+        else {
             return Ok(FRAME_ALIGN);
         };
         let LogId { term, index } = header.log_id;
@@ -122,7 +123,7 @@ impl Salvage {
             return Ok(room);
         }
         let body = bytes[HEADER_LEN..].get(..size(header.body_len.into()));
-        if index <= limit.index.next() && body.is_some_and(|it| header.check_body(it).is_ok()) {
+        if index <= limit.index.next() && body.is_some_and(|body| header.check_body(body).is_ok()) {
             let term = term.min(limit.term);
             self.fill(Link { offset, next_index: index.0, term, chain: header.prev })?;
             if index <= limit.index {
@@ -148,7 +149,7 @@ impl Salvage {
         let start = self.tail.map_or(self.start, |tail| tail.offset);
         let spans = Span::split(start..to.offset, self.segment_size);
         let (mut needed, mut capacity) =
-            spans.iter().fold((0, 0), |sum, it| (sum.0 + it.needed, sum.1 + it.capacity()));
+            spans.iter().fold((0, 0), |sum, span| (sum.0 + span.needed, sum.1 + span.capacity()));
         // At the start of a purged log, the number of lost entries is unknown and does not matter.
         let next_index = if start == 0 { 0 } else { to.next_index.saturating_sub(needed) };
         let chain = if needed == 0 { to.chain } else { 0 };
@@ -307,7 +308,7 @@ mod tests {
                 assert_eq!(last_entries.last().unwrap().log_id, last);
                 assert_valid(&bytes, &last_entries);
                 for frame in &frames {
-                    let is_lost = lost.iter().any(|it| it.contains(&LogOffset(frame.start)));
+                    let is_lost = lost.iter().any(|range| range.contains(&LogOffset(frame.start)));
                     assert!(!is_lost || frame.start < hole.end && hole.start < frame.end);
                     let checked = size(frame.start)..size(frame.end - FRAME_ALIGN);
                     assert_eq!(is_lost, bytes[checked.clone()] != intact[checked], "{hole:?}");

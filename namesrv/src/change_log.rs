@@ -46,7 +46,10 @@ mod tests {
     fn an_overflow_or_an_unknown_change_is_a_gap() {
         let mut log = ChangeLog::default();
         log.record((0..=CAPACITY).map(|n| format!("t{n}").parse().ok()).collect());
-        assert_eq!((log.since(0), log.since(1).map(|it| it.len())), (None, Some(CAPACITY)));
+        assert_eq!(
+            (log.since(0), log.since(1).map(|changes| changes.len())),
+            (None, Some(CAPACITY))
+        );
         let before = log.end();
         log.record(None);
         assert_eq!((log.since(before), log.since(log.end())), (None, Some(BTreeSet::new())));

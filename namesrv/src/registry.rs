@@ -281,9 +281,9 @@ impl Registry {
         let groups = self.groups.values().filter(|group| group.cluster == cluster);
         let tables = groups.map(|group| &group.topics.routes);
         match only {
-            Some(names) => {
-                merge_topics(tables.flat_map(|it| names.iter().filter_map(|name| it.get(name))))
-            }
+            Some(names) => merge_topics(
+                tables.flat_map(|table| names.iter().filter_map(|name| table.get(name))),
+            ),
             None => merge_topics(tables.flat_map(Routes::values)),
         }
     }
@@ -350,7 +350,8 @@ impl Group {
             let mut members = node.claim.members.iter();
             node.boot_id == report.boot_id
                 || node.client_address != report.client_address
-                || !members.any(|it| it.node_id == id && it.raft_address == own.raft_address)
+                || !members
+                    .any(|member| member.node_id == id && member.raft_address == own.raft_address)
         });
         before - self.nodes.len()
     }
@@ -388,7 +389,8 @@ impl Group {
         if self.nodes.values().any(leads) {
             return false;
         }
-        let is_current = |it: &StandbyReport| it.standing == Standing::Standby && it.has_caught_up;
+        let is_current =
+            |report: &StandbyReport| report.standing == Standing::Standby && report.has_caught_up;
         let mut nodes = self.nodes.iter();
         match nodes.find(|(_, node)| node.standby.as_ref().is_some_and(is_current)) {
             Some((id, _)) => *id == report.node_id,
@@ -455,7 +457,8 @@ impl Group {
         for (id, node) in &self.nodes {
             if let Some(standby) = &node.standby {
                 for member in members.iter_mut() {
-                    let is_known = node.claim.members.iter().any(|it| it.node_id == member.node_id);
+                    let is_known =
+                        node.claim.members.iter().any(|known| known.node_id == member.node_id);
                     member.alive |= is_known && !standby.down.contains(&member.node_id);
                 }
                 continue;

@@ -342,7 +342,8 @@ fn only_watchers_that_accept_changes_are_sent_changes() {
         state.register_since(&changes(), Some(1), None);
         for (accepts, expected) in [(true, [("b", 0), ("c", 1)]), (false, [("a", 1), ("c", 1)])] {
             let (response, _) = state.next_response(cluster, 0, Some(&cursor), accepts);
-            let sent = response.topics.iter().map(|it| (it.topic.as_str(), it.placement.len()));
+            let sent =
+                response.topics.iter().map(|info| (info.topic.as_str(), info.placement.len()));
             assert_eq!((response.topics_same, Vec::from_iter(sent)), (accepts, expected.into()));
         }
     }

@@ -180,7 +180,10 @@ impl State {
         let routes = if changed.is_none() && cluster.is_empty() {
             // Many clients may ask for this at once, and registrations must not wait for them.
             drop(registry);
-            view.topics.iter().map(|(name, it)| (name.clone(), Some(Arc::clone(it)))).collect()
+            view.topics
+                .iter()
+                .map(|(name, topic)| (name.clone(), Some(Arc::clone(topic))))
+                .collect()
         } else {
             let routes = registry.routes(cluster, changed.as_ref());
             drop((view, registry));

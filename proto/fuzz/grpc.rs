@@ -59,52 +59,58 @@ fn decoded<M: Message + Default>(bytes: &[u8], check: impl FnOnce(M)) {
 /// The requests of the messaging service but SendMessage, with the fields that servers parse.
 fn request(rpc: u8, bytes: &[u8]) {
     match rpc % 15 {
-        0 => decoded(bytes, |it: v2::QueryRouteRequest| names(None, it.topic)),
-        1 => decoded(bytes, |it: v2::HeartbeatRequest| names(it.group, None)),
-        2 => decoded(bytes, |it: v2::QueryAssignmentRequest| names(it.group, it.topic)),
-        3 => decoded(bytes, |it: v2::ReceiveMessageRequest| {
-            queue(it.group, it.message_queue);
-            filter(it.filter_expression.as_ref());
-            duration(it.invisible_duration);
-            duration(it.long_polling_timeout);
+        0 => decoded(bytes, |request: v2::QueryRouteRequest| names(None, request.topic)),
+        1 => decoded(bytes, |request: v2::HeartbeatRequest| names(request.group, None)),
+        2 => decoded(bytes, |request: v2::QueryAssignmentRequest| {
+            names(request.group, request.topic)
         }),
-        4 => decoded(bytes, |it: v2::AckMessageRequest| {
-            names(it.group, it.topic);
-            it.entries.iter().for_each(|entry| text::<ReceiptHandle>(&entry.receipt_handle));
+        3 => decoded(bytes, |request: v2::ReceiveMessageRequest| {
+            queue(request.group, request.message_queue);
+            filter(request.filter_expression.as_ref());
+            duration(request.invisible_duration);
+            duration(request.long_polling_timeout);
         }),
-        5 => decoded(bytes, |it: v2::ForwardMessageToDeadLetterQueueRequest| {
-            names(it.group, it.topic);
-            text::<ReceiptHandle>(&it.receipt_handle);
+        4 => decoded(bytes, |request: v2::AckMessageRequest| {
+            names(request.group, request.topic);
+            request.entries.iter().for_each(|entry| text::<ReceiptHandle>(&entry.receipt_handle));
         }),
-        6 => decoded(bytes, |it: v2::PullMessageRequest| {
-            queue(it.group, it.message_queue);
-            filter(it.filter_expression.as_ref());
-            duration(it.long_polling_timeout);
-            assert_eq!(QueueOffset::try_from(it.offset).is_ok(), it.offset >= 0);
+        5 => decoded(bytes, |request: v2::ForwardMessageToDeadLetterQueueRequest| {
+            names(request.group, request.topic);
+            text::<ReceiptHandle>(&request.receipt_handle);
         }),
-        7 => decoded(bytes, |it: v2::UpdateOffsetRequest| queue(it.group, it.message_queue)),
-        8 => decoded(bytes, |it: v2::GetOffsetRequest| queue(it.group, it.message_queue)),
-        9 => decoded(bytes, |it: v2::QueryOffsetRequest| {
-            queue(None, it.message_queue);
-            let time = Timestamp::from(&it.timestamp.unwrap_or_default());
+        6 => decoded(bytes, |request: v2::PullMessageRequest| {
+            queue(request.group, request.message_queue);
+            filter(request.filter_expression.as_ref());
+            duration(request.long_polling_timeout);
+            assert_eq!(QueueOffset::try_from(request.offset).is_ok(), request.offset >= 0);
+        }),
+        7 => decoded(bytes, |request: v2::UpdateOffsetRequest| {
+            queue(request.group, request.message_queue)
+        }),
+        8 => decoded(bytes, |request: v2::GetOffsetRequest| {
+            queue(request.group, request.message_queue)
+        }),
+        9 => decoded(bytes, |request: v2::QueryOffsetRequest| {
+            queue(None, request.message_queue);
+            let time = Timestamp::from(&request.timestamp.unwrap_or_default());
             assert_eq!(Timestamp::from(&prost_types::Timestamp::from(time)), time);
         }),
-        10 => decoded(bytes, |it: v2::EndTransactionRequest| {
-            names(None, it.topic);
-            text::<TransactionId>(&it.transaction_id);
+        10 => decoded(bytes, |request: v2::EndTransactionRequest| {
+            names(None, request.topic);
+            text::<TransactionId>(&request.transaction_id);
         }),
-        11 => decoded(bytes, |it: v2::ChangeInvisibleDurationRequest| {
-            names(it.group, it.topic);
-            text::<ReceiptHandle>(&it.receipt_handle);
-            duration(it.invisible_duration);
+        11 => decoded(bytes, |request: v2::ChangeInvisibleDurationRequest| {
+            names(request.group, request.topic);
+            text::<ReceiptHandle>(&request.receipt_handle);
+            duration(request.invisible_duration);
         }),
-        12 => decoded(bytes, |it: v2::RecallMessageRequest| {
-            names(None, it.topic);
-            text::<RecallHandle>(&it.recall_handle);
+        12 => decoded(bytes, |request: v2::RecallMessageRequest| {
+            names(None, request.topic);
+            text::<RecallHandle>(&request.recall_handle);
         }),
-        13 => decoded(bytes, |it: v2::SyncLiteSubscriptionRequest| {
-            names(it.group, it.topic);
-            for name in &it.lite_topic_set {
+        13 => decoded(bytes, |request: v2::SyncLiteSubscriptionRequest| {
+            names(request.group, request.topic);
+            for name in &request.lite_topic_set {
                 assert!(name.parse::<LiteTopic>().ok().is_none_or(|lite| lite.as_str() == name));
             }
         }),
@@ -185,7 +191,8 @@ fn valid_message() -> Bytes {
 /// An accepted filter can be applied, and selects the same after it is printed.
 fn filter(wire: Option<&v2::FilterExpression>) {
     let Ok(filter) = Filter::from_expression(wire) else { return };
-    let matches = |filter: &Filter| filter.read_matching(&valid_message()).map(|it| it.is_some());
+    let matches =
+        |filter: &Filter| filter.read_matching(&valid_message()).map(|matched| matched.is_some());
     let r#type = wire.map_or(0, |wire| wire.r#type);
     let printed = v2::FilterExpression { r#type, expression: filter.to_string() };
     let printed = Filter::from_expression(Some(&printed)).expect("it can be read again");
@@ -203,7 +210,9 @@ fn send(request: &v2::SendMessageRequest) {
         let known = v2::SystemProperties { queue_offset: Some(1), ..Default::default() };
         let delivered = read.with(&topic, known).expect("it can be delivered");
         let got = v2::Message::decode(delivered.clone()).expect("gRPC clients can read it");
-        let id = |it: &v2::Message| it.system_properties.as_ref().map(|it| it.message_id.clone());
+        let id = |message: &v2::Message| {
+            message.system_properties.as_ref().map(|system| system.message_id.clone())
+        };
         assert_eq!((&got.body, id(&got)), (&sent.body, id(sent)));
         assert_eq!(got.user_properties, sent.user_properties);
         assert_eq!(message::message_type(&got), message::message_type(sent));

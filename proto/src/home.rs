@@ -13,7 +13,8 @@ const VARIABLES: [&str; 3] = ["${user.home}", "${HOME}", "$HOME"];
 /// # Errors
 /// The path begins with `~` and the user has no home directory, or it has the form `~NAME`.
 pub fn expand(path: &Path, home: Option<&Path>) -> Result<PathBuf, String> {
-    let holds_data = || path.is_file() || path.read_dir().is_ok_and(|mut it| it.next().is_some());
+    let holds_data =
+        || path.is_file() || path.read_dir().is_ok_and(|mut entries| entries.next().is_some());
     let home = || home.map(Path::to_owned).or_else(std::env::home_dir);
     if let Some(rest) = VARIABLES.iter().find_map(|variable| path.strip_prefix(variable).ok()) {
         let home = home().filter(|_| !holds_data());

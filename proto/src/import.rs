@@ -22,11 +22,11 @@ pub fn check(message: &Message) -> Result<(), &'static str> {
     if system.message_type() == v2::MessageType::Transaction {
         return Err("a half message cannot be imported");
     }
-    let present = |text: &Option<String>| text.clone().filter(|it| !it.is_empty());
-    if present(&system.message_group).is_some_and(|it| MessageGroup::check(&it).is_err()) {
+    let present = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
+    if present(&system.message_group).is_some_and(|group| MessageGroup::check(&group).is_err()) {
         return Err("its message group is too long, blank, or has a control character");
     }
-    if present(&system.lite_topic).is_some_and(|it| message::check_lite_topic(&it).is_err()) {
+    if present(&system.lite_topic).is_some_and(|topic| message::check_lite_topic(&topic).is_err()) {
         return Err("its lite topic is no valid name");
     }
     if system.priority.is_some_and(|priority| priority < 0) {

@@ -49,7 +49,8 @@ impl Name {
     fn finish(&mut self, result: io::Result<Vec<SocketAddr>>) {
         self.started = None;
         self.finished = Some(Instant::now());
-        self.error = result.map(|found| self.addresses = found).err().map(|it| it.to_string());
+        self.error =
+            result.map(|found| self.addresses = found).err().map(|error| error.to_string());
     }
 
     /// The part of `limit` that the lookup in progress has left.
@@ -104,14 +105,14 @@ pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     }
     let mut name = look_up(host, MAX_AGE);
     let limit = if name.borrow().addresses.is_empty() { LOOKUP_TIMEOUT } else { REFRESH_TIMEOUT };
-    wait(&mut name, limit, |it| it.started.is_none()).await;
+    wait(&mut name, limit, |state| state.started.is_none()).await;
     let name = name.borrow();
     if name.addresses.is_empty() {
         let reason = name.error.as_deref().unwrap_or("timed out");
         return Err(io::Error::other(format!("cannot resolve {host}: {reason}")));
     }
     let mut addresses = name.addresses.clone();
-    addresses.iter_mut().for_each(|it| it.set_port(port));
+    addresses.iter_mut().for_each(|address| address.set_port(port));
     Ok(addresses)
 }
 
@@ -119,7 +120,8 @@ pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
 /// that starts afterwards. [`connect`] reports a failure.
 pub async fn first_lookup(address: &str) {
     if let Some(host) = host_name(address) {
-        wait(&mut look_up(host, Duration::MAX), LOOKUP_TIMEOUT, |it| it.finished.is_some()).await;
+        wait(&mut look_up(host, Duration::MAX), LOOKUP_TIMEOUT, |state| state.finished.is_some())
+            .await;
     }
 }
 
@@ -157,10 +159,11 @@ async fn wait(name: &mut watch::Receiver<Name>, limit: Duration, until: fn(&Name
 /// Starts a lookup, unless one is in progress or has finished within `max_age`.
 fn look_up(host: &str, max_age: Duration) -> watch::Receiver<Name> {
     let name = entry(host);
-    let is_due = name.send_if_modified(|it| {
-        let is_due = it.started.is_none() && it.finished.is_none_or(|at| at.elapsed() >= max_age);
+    let is_due = name.send_if_modified(|state| {
+        let is_due =
+            state.started.is_none() && state.finished.is_none_or(|at| at.elapsed() >= max_age);
         if is_due {
-            it.started = Some(Instant::now());
+            state.started = Some(Instant::now());
         }
         is_due
     });
@@ -169,10 +172,10 @@ fn look_up(host: &str, max_age: Duration) -> watch::Receiver<Name> {
         let updated = name.clone();
         let spawned = std::thread::Builder::new().name("dns".to_owned()).spawn(move || {
             let found = (host, 0).to_socket_addrs().map(Iterator::collect);
-            updated.send_modify(|it| it.finish(found));
+            updated.send_modify(|state| state.finish(found));
         });
         if let Err(error) = spawned {
-            name.send_modify(|it| it.finish(Err(error)));
+            name.send_modify(|state| state.finish(Err(error)));
         }
     }
     name.subscribe()
@@ -184,7 +187,8 @@ fn entry(host: &str) -> watch::Sender<Name> {
         return name.clone();
     }
     if names.len() >= MAX_NAMES {
-        let finished = names.iter().filter_map(|(host, it)| Some((it.borrow().finished?, host)));
+        let finished =
+            names.iter().filter_map(|(host, name)| Some((name.borrow().finished?, host)));
         if let Some(oldest) = finished.min().map(|(_, host)| host.clone()) {
             names.remove(&oldest);
         }

@@ -47,9 +47,10 @@ pub fn escaped(text: &str) -> String {
 /// of it would have to change.
 pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name = name.to_lowercase();
-    let distances =
-        known.into_iter().map(|it| (strsim::osa_distance(&name, &it.to_lowercase()), it));
-    distances.min().filter(|(distance, _)| *distance <= name.len() / 2).map(|(_, it)| it)
+    let distances = known
+        .into_iter()
+        .map(|candidate| (strsim::osa_distance(&name, &candidate.to_lowercase()), candidate));
+    distances.min().filter(|(distance, _)| *distance <= name.len() / 2).map(|(_, closest)| closest)
 }
 
 /// Neither empty nor only white space.

@@ -166,7 +166,9 @@ impl fmt::Display for Backup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ranges = self.restore_points().into_iter();
         let ranges: Vec<String> = ranges
-            .map(|it| format!("{} to {}", format_time(*it.start()), format_time(*it.end())))
+            .map(|range| {
+                format!("{} to {}", format_time(*range.start()), format_time(*range.end()))
+            })
             .collect();
         match ranges.is_empty() {
             true if self.is_unreadable => write!(f, "{} (unreadable)", self.id),

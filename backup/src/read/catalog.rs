@@ -70,7 +70,7 @@ pub async fn choose(
     // Its broker group has all of the old one, took its place, and has stored messages since.
     let replaces = |new: &Backup, old: &Backup| {
         let took_its_place = if old.is_unreadable {
-            new.head.predecessors.iter().any(|it| it.id == old.id)
+            new.head.predecessors.iter().any(|predecessor| predecessor.id == old.id)
                 && old.head.end.time <= new.head.started
         } else {
             let end = Predecessor { id: old.id.clone(), time: old.head.end.time };
@@ -127,8 +127,9 @@ impl Backup {
             )));
         }
         // A later backup may need this one, and only its head tells.
-        let mut later =
-            others.iter().filter(|it| it.id != id && self.head.end.time < it.head.end.time);
+        let mut later = others
+            .iter()
+            .filter(|other| other.id != id && self.head.end.time < other.head.end.time);
         later.try_for_each(Backup::require_readable)?;
         let emptied = Head { generations: Vec::new(), bases: Vec::new(), ..self.head };
         self.store.put_message(HEAD, HEAD_KIND, &emptied).await?;

@@ -64,14 +64,16 @@ pub(crate) fn plan(chunks: &[Piece], required: Range<u64>) -> Vec<Piece> {
     let mut chunks = chunks.iter().peekable();
     loop {
         let begun = std::iter::from_fn(|| chunks.next_if(|chunk| chunk.range.start <= at));
-        let piece = match begun.max_by_key(|it| it.range.end).filter(|it| it.range.end > at) {
-            Some(chunk) => chunk.starting_at(at),
-            None if at >= required.end => return pieces,
-            None => {
-                let end = chunks.peek().map_or(u64::MAX, |next| next.range.start).min(required.end);
-                Piece { range: at..end, chunk: None, source: usize::MAX }
-            }
-        };
+        let piece =
+            match begun.max_by_key(|piece| piece.range.end).filter(|piece| piece.range.end > at) {
+                Some(chunk) => chunk.starting_at(at),
+                None if at >= required.end => return pieces,
+                None => {
+                    let end =
+                        chunks.peek().map_or(u64::MAX, |next| next.range.start).min(required.end);
+                    Piece { range: at..end, chunk: None, source: usize::MAX }
+                }
+            };
         at = piece.range.end;
         pieces.push(piece);
     }
@@ -151,10 +153,14 @@ mod tests {
     #[test]
     fn overlaps_are_skipped_and_only_required_holes_are_missing() {
         let chunks = [0..4, 0..6, 4..9, 5..7, 12..15, 15..17, 20..22];
-        let pieces =
-            plan(&chunks.map(|it| Piece { range: it.clone(), chunk: Some(it), source: 0 }), 0..15);
-        let pieces: Vec<_> =
-            pieces.into_iter().map(|it| (it.range, it.chunk.map(|it| it.start))).collect();
+        let pieces = plan(
+            &chunks.map(|chunk| Piece { range: chunk.clone(), chunk: Some(chunk), source: 0 }),
+            0..15,
+        );
+        let pieces: Vec<_> = pieces
+            .into_iter()
+            .map(|piece| (piece.range, piece.chunk.map(|chunk| chunk.start)))
+            .collect();
         let expected = [
             (0..6, Some(0)),
             (6..9, Some(4)),

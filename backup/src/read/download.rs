@@ -144,9 +144,16 @@ impl Backup {
             return Err(Error::Corrupt { url, problem });
         }
         let until = options.until.map_or(u64::MAX, |until| until.0);
-        let mut generations =
-            self.head.generations.iter().rev().filter(|it| it.time <= until).peekable();
-        let reaches = |it: &&Generation| !damage.is_empty() || until <= self.head.end_of(it).time;
+        let mut generations = self
+            .head
+            .generations
+            .iter()
+            .rev()
+            .filter(|generation| generation.time <= until)
+            .peekable();
+        let reaches = |generation: &&Generation| {
+            !damage.is_empty() || until <= self.head.end_of(generation).time
+        };
         if let Some(until) = options.until.filter(|_| !generations.peek().is_some_and(reaches)) {
             let until = format_time(until);
             return Err(Error::Refused(format!("{until} is not a restore point of backup {self}")));

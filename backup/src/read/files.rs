@@ -93,11 +93,11 @@ impl LogFiles<'_> {
             Ok(Segment { base, len, crc, last_term: entry.term, last_index: entry.index })
         };
         let names: BTreeSet<_> =
-            last_entries.keys().map(|it| segment_name(LogOffset(*it))).collect();
+            last_entries.keys().map(|base| segment_name(LogOffset(*base))).collect();
         retain(&self.dir.join(directory::LOG), |name| names.contains(name))?;
         let segments = last_entries.iter();
         segments
-            .map(|(base, it)| finish(*base, it).map_err(Error::file(self.path(*base))))
+            .map(|(base, entry)| finish(*base, entry).map_err(Error::file(self.path(*base))))
             .collect()
     }
 }

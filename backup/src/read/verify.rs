@@ -100,15 +100,17 @@ impl Backup {
         if let Some(segment_size) = segment_size {
             let mut log = self.read_log(pieces, segment_size, &|_| None);
             while let Some((Piece { range, .. }, contents)) = log.next().await {
-                let needed_by = generations.iter().rfind(|it| it.log_start < range.end);
-                findings.check(needed_by.map_or(0, |it| it.entry.index), contents)?;
+                let needed_by =
+                    generations.iter().rfind(|generation| generation.log_start < range.end);
+                findings
+                    .check(needed_by.map_or(0, |generation| generation.entry.index), contents)?;
                 on_progress(verified.count(range.end - range.start), total);
             }
         }
 
         // The leader may have deleted expired generations meanwhile.
         let head: Head = self.store.get_message(HEAD, HEAD_KIND).await.unwrap_or_default();
-        let oldest = head.generations.first().map_or(0, |it| it.entry.index);
+        let oldest = head.generations.first().map_or(0, |generation| generation.entry.index);
         let current = findings.0.iter().filter(|(needed_by, _)| *needed_by >= oldest);
         verified.damage.extend(self.head_damage.clone());
         verified.damage.extend(current.map(|(_, error)| error.to_string()));
@@ -130,10 +132,14 @@ pub fn verify_directory(
         .map_err(|invalid| Error::Refused(format!("{}: {invalid}", path.display())))?;
     let state = dir.join(directory::STATE);
     let log = dir.join(directory::LOG);
-    let state =
-        manifest.state.iter().map(|it| (state.join(directory::state_name(it)), it.len, it.crc));
-    let log =
-        manifest.segments.iter().map(|it| (log.join(directory::segment_name(it)), it.len, it.crc));
+    let state = manifest
+        .state
+        .iter()
+        .map(|file| (state.join(directory::state_name(file)), file.len, file.crc));
+    let log = manifest
+        .segments
+        .iter()
+        .map(|segment| (log.join(directory::segment_name(segment)), segment.len, segment.crc));
     let files: Vec<_> = state.chain(log).collect();
     let mut verified = Verified::default();
     let total = files.iter().map(|(_, len, _)| len).sum();

@@ -33,9 +33,13 @@ pub(crate) fn corrected(object: &[u8], len: u64) -> Option<Bytes> {
     let mut data = data.to_vec();
     // A single bit of difference is in the trailer.
     if !syndrome.is_power_of_two() {
-        let syndromes =
-            std::iter::successors(Some(POLYNOMIAL), |it| Some((it >> 1) ^ ((it & 1) * POLYNOMIAL)));
-        let (bit, _) = (0..data.len() * 8).rev().zip(syndromes).find(|(_, it)| *it == syndrome)?;
+        let syndromes = std::iter::successors(Some(POLYNOMIAL), |crc| {
+            Some((crc >> 1) ^ ((crc & 1) * POLYNOMIAL))
+        });
+        let (bit, _) = (0..data.len() * 8)
+            .rev()
+            .zip(syndromes)
+            .find(|(_, candidate)| *candidate == syndrome)?;
         data[bit / 8] ^= 1 << (bit % 8);
     }
     Some(data.into())

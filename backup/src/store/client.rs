@@ -107,7 +107,7 @@ impl Client {
         });
         let response = self.bounded(async {
             match select(first, second).await.factor_first().0 {
-                Ok(response) => Ok(Some(response).filter(|it| it.range == range)),
+                Ok(response) => Ok(Some(response).filter(|response| response.range == range)),
                 Err(error) if may_be_out_of_range(&error) => match self.objects.head(key).await {
                     Ok(object) if object.size < range.end => Ok(None),
                     // The response to a HEAD has no error code.

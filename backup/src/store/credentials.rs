@@ -128,7 +128,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_key_is_used_until_it_expires_while_its_issuer_is_down() {
         let credentials = KeptCredentials::new(Arc::new(Issuer::default()));
-        let key = async || credentials.get_credential().await.map(|it| it.key_id.clone());
+        let key =
+            async || credentials.get_credential().await.map(|credential| credential.key_id.clone());
         for _ in 0..4 {
             assert_eq!(key().await.unwrap(), "0");
         }

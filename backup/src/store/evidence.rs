@@ -39,7 +39,7 @@ impl Store {
     /// The error for a request, from the byte `at` on, that the store did not accept.
     pub(super) async fn refused(&self, name: &str, at: u64, error: &object_store::Error) -> Error {
         // MinIO refuses a corrupt object like this, and breaks off only a read of a range.
-        if status(error).is_some_and(|it| it.is_server_error()) {
+        if status(error).is_some_and(|status| status.is_server_error()) {
             return self.interrupted(name, at, error).await;
         }
         if !matches!(error, object_store::Error::NotFound { .. }) {

@@ -246,7 +246,9 @@ impl Store {
     pub(crate) fn list<'a>(&'a self, dir: &'a str) -> BoxStream<'a, Result<(String, u64), Error>> {
         let objects = self.client.bounded_stream(self.client.objects.list(Some(&self.key(dir))));
         objects
-            .map_ok(move |it| (format!("{dir}/{}", it.location.filename().unwrap_or("")), it.size))
+            .map_ok(move |object| {
+                (format!("{dir}/{}", object.location.filename().unwrap_or("")), object.size)
+            })
             .map_err(move |error| self.failed("list", dir, &error))
             .boxed()
     }
@@ -261,8 +263,10 @@ impl Store {
     /// right to read the object.
     pub(crate) async fn modified(&self, name: &str) -> Result<Option<Timestamp>, Error> {
         let objects = self.children().await?.objects;
-        let found = objects.iter().find(|it| it.location.filename() == Some(name));
-        Ok(found.map(|it| Timestamp(it.last_modified.timestamp_millis().try_into().unwrap_or(0))))
+        let found = objects.iter().find(|object| object.location.filename() == Some(name));
+        Ok(found.map(|object| {
+            Timestamp(object.last_modified.timestamp_millis().try_into().unwrap_or(0))
+        }))
     }
 
     async fn children(&self) -> Result<ListResult, Error> {

@@ -67,7 +67,7 @@ pub(super) fn configure(
     let names = [ENDPOINT, "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
     // The library knows only the hosts outside China.
     let region = variables.get("AWS_REGION").or(variables.get("AWS_DEFAULT_REGION"));
-    if let Some(region) = region.filter(|it| it.starts_with("cn-north")).cloned() {
+    if let Some(region) = region.filter(|region| region.starts_with("cn-north")).cloned() {
         let host = |service| format!("https://{service}.{region}.amazonaws.com.cn");
         variables.entry("AWS_ENDPOINT_URL_STS".to_owned()).or_insert_with(|| host("sts"));
         if !names.iter().any(|name| variables.contains_key(*name)) {
@@ -118,7 +118,7 @@ pub(super) fn build(builder: AmazonS3Builder) -> Result<Client, String> {
     // The library's timeout would also end a transfer that makes progress.
     let builder = builder.with_config(TIMEOUT, "1day");
     let build =
-        |builder: AmazonS3Builder| builder.build().map(Box::new).map_err(|it| describe(&it));
+        |builder: AmazonS3Builder| builder.build().map(Box::new).map_err(|error| describe(&error));
     let issuer = Arc::clone(build(builder.clone())?.credentials());
     let builder = builder.with_credentials(Arc::new(KeptCredentials::new(issuer)));
     let with_checksums = build(builder.clone().with_checksum_algorithm(Checksum::SHA256))?;
@@ -162,7 +162,10 @@ fn check_signature_input(bucket: &str, variables: &BTreeMap<String, String>) -> 
         }
     }
     for name in ["AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_TOKEN", "AWS_SSE_KMS_KEY_ID"] {
-        if variables.get(name).is_some_and(|value| !value.bytes().all(|it| it.is_ascii_graphic())) {
+        if variables
+            .get(name)
+            .is_some_and(|value| !value.bytes().all(|byte| byte.is_ascii_graphic()))
+        {
             return Err(format!("{name} must consist of visible ASCII characters"));
         }
     }

@@ -16,12 +16,13 @@ const MAX_GENERATIONS: usize = 256;
 
 /// Drops the generations that no restore point after `horizon` needs.
 fn retain(generations: &mut Vec<Generation>, horizon: u64) {
-    let older = generations.partition_point(|it| it.time <= horizon);
+    let older = generations.partition_point(|generation| generation.time <= horizon);
     generations.drain(..older.saturating_sub(1));
     while generations.len() > MAX_GENERATIONS {
         let within_a_run =
-            generations.windows(3).enumerate().filter(|(_, it)| it[0].gap == it[1].gap);
-        let closest = within_a_run.min_by_key(|(_, it)| it[2].time.saturating_sub(it[0].time));
+            generations.windows(3).enumerate().filter(|(_, three)| three[0].gap == three[1].gap);
+        let closest =
+            within_a_run.min_by_key(|(_, three)| three[2].time.saturating_sub(three[0].time));
         let Some((before, _)) = closest else { return };
         generations.remove(before + 1);
     }
@@ -39,7 +40,8 @@ impl Session<'_> {
             let name = generation.manifest_name();
             match read_manifest(&self.store, &name).await {
                 Ok(manifest) => {
-                    let parts = manifest.snapshot.state.iter().flat_map(|it| generation.parts(it));
+                    let parts =
+                        manifest.snapshot.state.iter().flat_map(|file| generation.parts(file));
                     needed.extend(parts.map(|(name, _)| name));
                 }
                 Err(error) if error.is_damage() => {
@@ -56,7 +58,7 @@ impl Session<'_> {
         self.store.delete_where(STATE, is_garbage).await?;
         let start = kept.iter().map(|generation| generation.log_start).min().unwrap_or(0);
         self.store
-            .delete_where(LOG, |name| chunk_range(name).is_some_and(|it| it.end <= start))
+            .delete_where(LOG, |name| chunk_range(name).is_some_and(|range| range.end <= start))
             .await
     }
 }

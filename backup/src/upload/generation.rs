@@ -60,7 +60,7 @@ impl Session<'_> {
     }
 
     async fn is_due(&self, last: Timestamp) -> bool {
-        let Some(newest) = self.newest().filter(|it| it.gap.is_none()) else { return true };
+        let Some(newest) = self.newest().filter(|newest| newest.gap.is_none()) else { return true };
         let age = self.leader.now().since(last);
         let span = self.leader.span();
         let purged = span.start.saturating_sub(newest.log_start);
@@ -119,7 +119,7 @@ impl Session<'_> {
             }
         }
         if let Some(hole) =
-            holes.first().filter(|_| self.newest().is_some_and(|it| it.gap.is_none()))
+            holes.first().filter(|_| self.newest().is_some_and(|newest| newest.gap.is_none()))
         {
             let object = self.store.url(&chunk_name(&hole));
             tracing::warn!(%object, "a part of the backup is missing; uploading it again");

@@ -29,7 +29,8 @@ pub(super) async fn own_backup(
         let is_in_log = leader.has(end.entry).await?;
         let is_purged = end.entry.end <= leader.span().start;
         // An earlier restore of the same point ended before this one began.
-        let is_earlier = leader.restored_at().is_some_and(|it| (1..it.0).contains(&end.time));
+        let is_earlier =
+            leader.restored_at().is_some_and(|restored| (1..restored.0).contains(&end.time));
         let is_same_group = group_of(&backup.id) == Some(&group)
             && (backup.is_unreadable || backup.head.epoch() == epoch);
         if backup.is_unreadable {
@@ -45,7 +46,7 @@ pub(super) async fn own_backup(
     }
     let own = own.into_iter().max_by_key(|(rank, _)| *rank).map(|(_, backup)| backup);
     // One that was written later may be the backup that this log continues.
-    unreadable.retain(|it| own.is_none_or(|own| own.head.end.time < it.head.end.time));
+    unreadable.retain(|other| own.is_none_or(|own| own.head.end.time < other.head.end.time));
     unreadable.into_iter().try_for_each(Backup::require_readable)?;
     if let Some(backup) = own {
         if let Some(error) = backup.damage() {
@@ -54,11 +55,13 @@ pub(super) async fn own_backup(
         let started = Some(backup.head.started).filter(|time| *time > 0).unwrap_or(leader.now().0);
         return Ok((backup.id.clone(), Head { started, ..backup.head.clone() }));
     }
-    predecessors.sort_by_key(|it| (it.id.clone(), it.time));
+    predecessors.sort_by_key(|predecessor| (predecessor.id.clone(), predecessor.time));
     predecessors.dedup();
     let numbered = (2..).map(|number| format!("{group}-{number}"));
     let mut ids = std::iter::once(group.clone()).chain(numbered);
-    let id = ids.find(|id| backups.iter().all(|it| it.id != *id)).expect("numbers do not run out");
+    let id = ids
+        .find(|id| backups.iter().all(|backup| backup.id != *id))
+        .expect("numbers do not run out");
     let mut head =
         Head { started: leader.now().0, predecessors, diverged, epoch, ..Head::default() };
     inherit(leader, &backups, &mut head).await?;
@@ -77,12 +80,13 @@ async fn inherit(leader: &Leader, backups: &[Backup], head: &mut Head) -> Result
             entry => entry?,
         };
         let Some(entry) = entry else { continue };
-        let reaches = |it: &&Generation| {
-            (it.entry.end..=backup.head.end_of(it).entry.end).contains(&entry.end)
+        let reaches = |generation: &&Generation| {
+            (generation.entry.end..=backup.head.end_of(generation).entry.end).contains(&entry.end)
         };
         let generations = backup.head.generations.iter().filter(reaches);
-        let generations: Vec<_> =
-            generations.map(|it| Generation { time: entry.stamp, gap: None, ..*it }).collect();
+        let generations: Vec<_> = generations
+            .map(|generation| Generation { time: entry.stamp, gap: None, ..*generation })
+            .collect();
         if generations.is_empty() {
             continue;
         }
@@ -101,7 +105,12 @@ async fn last_common_entry(
     backup: &Backup,
     from: u64,
 ) -> Result<Option<Entry>, Error> {
-    let known = backup.head.generations.iter().map(|it| it.entry).chain([backup.head.end.entry]);
+    let known = backup
+        .head
+        .generations
+        .iter()
+        .map(|generation| generation.entry)
+        .chain([backup.head.end.entry]);
     let mut common = None;
     let mut until = None;
     for entry in known.filter(|entry| entry.end > from).collect::<Vec<_>>() {
@@ -112,7 +121,7 @@ async fn last_common_entry(
         common = Some(entry);
     }
     let Some(until) = until else { return Ok(common) };
-    let mut pieces = plan(&backup.chunks().await?, common.map_or(from, |it| it.end)..until);
+    let mut pieces = plan(&backup.chunks().await?, common.map_or(from, |common| common.end)..until);
     pieces.retain(|piece| piece.range.end < until.min(leader.span().end));
     let mut rest = &pieces[..];
     while let (before, [piece, after @ ..]) = rest.split_at(rest.len() / 2) {

@@ -70,7 +70,8 @@ pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
         let backoff = change.backoff.insert(RetryBackoff::default());
         backoff.steps_ms = parsed.map_err(|error| Problem::invalid(format!("backoff: {error}")))?;
     }
-    let backoff = steps(change.backoff.as_ref().map_or(&before.backoff_ms, |it| &it.steps_ms));
+    let backoff =
+        steps(change.backoff.as_ref().map_or(&before.backoff_ms, |backoff| &backoff.steps_ms));
     let mut request = AlterSpecRequest::default();
     request.group = Some(change);
     request.create_only = !form.has("edit");

@@ -166,12 +166,12 @@ pub(super) async fn resolve(ctx: &RequestContext) -> Result<Plan, Problem> {
     read.transaction_ids = vec![id.clone()];
     read.max_body_bytes = PREVIEW_BYTES.try_into().expect("it is small");
     let half = pending::read(&ctx.api, read).await.pop().unwrap_or_default();
-    let system = half.message.as_ref().and_then(|it| it.system_properties.as_ref());
+    let system = half.message.as_ref().and_then(|message| message.system_properties.as_ref());
 
     let step = Step::Resolve(ResolveTransactionRequest { transaction_id: id, commit });
     Ok(Plan::new(title, "/transactions".to_owned(), step)
         .warning(warning)
         .detail("Topic", form.text("topic"))
-        .detail("Keys", system.map(|it| it.keys.join(" ")).unwrap_or_default())
+        .detail("Keys", system.map(|system| system.keys.join(" ")).unwrap_or_default())
         .detail("Body", pending::preview(&half).unwrap_or_default()))
 }

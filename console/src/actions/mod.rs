@@ -97,7 +97,8 @@ pub(crate) async fn confirm(mut ctx: RequestContext) -> Response {
         return ctx.fail(problem);
     }
     let pending = ctx.app.pending.remove(ctx.params.text("token"));
-    let Some(Pending { user, plan }) = pending.filter(|it| it.user == ctx.api.user()) else {
+    let Some(Pending { user, plan }) = pending.filter(|pending| pending.user == ctx.api.user())
+    else {
         let why = tr("this confirmation has expired or was already used; nothing was changed now");
         return ctx.fail(Problem::new(StatusCode::GONE, why));
     };

@@ -59,11 +59,11 @@ pub(super) async fn reset(ctx: &RequestContext) -> Result<Plan, Problem> {
     let progress = &progress.queues;
     let rows = for_rows(described.queues.iter().take(PREVIEWED).map(|queue| async move {
         let place = (&queue.broker_name, queue.queue_id);
-        let current = progress.iter().find(|it| (&it.broker_name, it.queue_id) == place);
+        let current = progress.iter().find(|queue| (&queue.broker_name, queue.queue_id) == place);
         Ok(context! {
             broker => &queue.broker_name,
             queue => queue.queue_id,
-            before => current.map_or(queue.min_offset, |it| it.committed_offset),
+            before => current.map_or(queue.min_offset, |current| current.committed_offset),
             after => new_offset(api, topic_name, queue, to).await?,
         })
     }));

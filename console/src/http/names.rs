@@ -38,11 +38,18 @@ async fn complete<R: Rpc>(api: &Api, request: R) -> Option<R::Response> {
 
 async fn topics(api: &Api) -> Option<Vec<String>> {
     let topics = complete(api, ListTopicsRequest {}).await?.topics;
-    Some(topics.into_iter().filter_map(|it| Some(it.config?.topic)).collect())
+    Some(topics.into_iter().filter_map(|topic| Some(topic.config?.topic)).collect())
 }
 
 async fn groups(api: &Api) -> Option<Vec<String>> {
-    Some(complete(api, ListGroupsRequest {}).await?.groups.into_iter().map(|it| it.group).collect())
+    Some(
+        complete(api, ListGroupsRequest {})
+            .await?
+            .groups
+            .into_iter()
+            .map(|config| config.group)
+            .collect(),
+    )
 }
 
 async fn finds_nothing(api: &mut Api, lookups: Vec<Lookup>) -> bool {
@@ -52,23 +59,25 @@ async fn finds_nothing(api: &mut Api, lookups: Vec<Lookup>) -> bool {
                 api.scope.topic = Some(topic.clone());
                 let found = topics(api).await;
                 api.scope.topic = None;
-                found.is_some_and(|all| all.iter().all(|it| it != topic.as_str()))
+                found.is_some_and(|all| all.iter().all(|name| name != topic.as_str()))
             }
             Lookup::Settings(group) => {
                 api.scope.group = Some(group.clone());
                 let found = groups(api).await;
                 api.scope.group = None;
                 api.may(&Permission::group(group.as_str(), Actions::GET))
-                    && found.is_some_and(|all| all.iter().all(|it| it != group.as_str()))
+                    && found.is_some_and(|all| all.iter().all(|name| name != group.as_str()))
             }
             Lookup::Offsets(group) => {
                 let request =
                     GroupProgressRequest { group: group.to_string(), topic: String::new() };
-                complete(api, request).await.is_some_and(|it| it.queues.is_empty())
+                complete(api, request).await.is_some_and(|response| response.queues.is_empty())
             }
             Lookup::Members(group) => {
                 let found = complete(api, ListConnectionsRequest {}).await;
-                found.is_some_and(|it| it.connections.iter().all(|c| c.group != group.as_str()))
+                found.is_some_and(|response| {
+                    response.connections.iter().all(|c| c.group != group.as_str())
+                })
             }
         };
         if !is_empty {

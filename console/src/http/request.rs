@@ -117,16 +117,16 @@ impl RequestContext {
         let by = self.params.text(&field);
         let attribute = by.trim_start_matches('-');
         if !attribute.is_empty() {
-            let key = |it: &usize| row(*it).get_attr(attribute).unwrap_or_default();
+            let key = |index: &usize| row(*index).get_attr(attribute).unwrap_or_default();
             // Rows without a value come last.
             let lacks = |key: &Value| key.is_none() || key.is_undefined();
             match by.starts_with('-') {
-                true => rows.sort_by_cached_key(|it| {
-                    let key = key(it);
+                true => rows.sort_by_cached_key(|index| {
+                    let key = key(index);
                     (lacks(&key), Reverse(key))
                 }),
-                false => rows.sort_by_cached_key(|it| {
-                    let key = key(it);
+                false => rows.sort_by_cached_key(|index| {
+                    let key = key(index);
                     (lacks(&key), key)
                 }),
             }

@@ -124,9 +124,9 @@ pub(crate) fn html(pattern: &str, arguments: &[Value]) -> Value {
         };
         pattern = parts.map(enclose).collect();
     }
-    let escaped = arguments.iter().map(|it| match it.is_safe() {
-        true => it.to_string(),
-        false => HtmlEscape(&it.to_string()).to_string(),
+    let escaped = arguments.iter().map(|argument| match argument.is_safe() {
+        true => argument.to_string(),
+        false => HtmlEscape(&argument.to_string()).to_string(),
     });
     Value::from_safe_string(fill(&pattern, &escaped.collect::<Vec<_>>()))
 }

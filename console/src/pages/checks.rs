@@ -57,7 +57,7 @@ impl Check {
     /// Without a summary it shows `otherwise`, and counts as neither passed nor failed.
     pub(super) fn new(name: &'static str, summary: Option<impl Display>, otherwise: &str) -> Self {
         let level = if summary.is_some() { Level::Good } else { Level::Neutral };
-        let summary = summary.map_or_else(|| otherwise.to_owned(), |it| it.to_string());
+        let summary = summary.map_or_else(|| otherwise.to_owned(), |summary| summary.to_string());
         Self { name, summary, level, link: "", findings: Vec::new() }
     }
 
@@ -74,14 +74,14 @@ impl Check {
 
 /// For the template: the `checks`, and their `findings`, the most severe first.
 pub(super) fn to_value(checks: &[Check]) -> Value {
-    let mut findings: Vec<_> = checks.iter().flat_map(|it| &it.findings).collect();
+    let mut findings: Vec<_> = checks.iter().flat_map(|check| &check.findings).collect();
     findings.sort_by_key(|(level, ..)| Reverse(*level));
     let findings = findings.iter().map(|(level, text, link)| {
         context! { tone => level.class(), text => text.to_html(), link => *link }
     });
     let checks = checks
         .iter()
-        .map(|it| context! { name => it.name, summary => &it.summary, tone => it.level.class() });
+        .map(|check| context! { name => check.name, summary => &check.summary, tone => check.level.class() });
     context! { findings => findings.collect::<Value>(), checks => checks.collect::<Value>() }
 }
 
@@ -91,7 +91,7 @@ fn share(part: usize, all: usize) -> Option<Text> {
 
 pub(super) fn broker_groups(groups: &[Group]) -> Check {
     let replicas = replicas(groups);
-    let up = replicas.iter().filter(|(_, it)| it.is_up()).count();
+    let up = replicas.iter().filter(|(_, replica)| replica.is_up()).count();
     let mut check = Check::new("Replicas up", share(up, replicas.len()), UNKNOWN);
     for group in groups {
         let name = group.name();
@@ -121,8 +121,8 @@ pub(super) fn consumers(
     conflicts: usize,
     failure: Option<&Problem>,
 ) -> [Check; 2] {
-    let late = groups.iter().filter(|it| it.is_late()).count();
-    let pending: u64 = groups.iter().map(|it| it.pending).sum();
+    let late = groups.iter().filter(|group| group.is_late()).count();
+    let pending: u64 = groups.iter().map(|group| group.pending).sum();
     let known = |count: u64| failure.is_none().then(|| format::number(count));
     let mut lag = Check::new("Lagging consumer groups", known(late as u64), UNKNOWN);
     let mut letters = Check::new("Dead letters", known(pending), UNKNOWN);
@@ -177,13 +177,15 @@ pub(super) fn nodes(groups: &[Group], own_expiry: Option<Timestamp>) -> [Check; 
 type Named<'a> = (String, &'a Replica);
 
 fn replicas(groups: &[Group]) -> Vec<Named<'_>> {
-    let all = groups.iter().flat_map(|group| group.replicas.iter().map(move |it| (group, it)));
-    all.map(|(group, it)| (format!("{}/{}", group.name(), it.node.node_id), it)).collect()
+    let all =
+        groups.iter().flat_map(|group| group.replicas.iter().map(move |replica| (group, replica)));
+    all.map(|(group, replica)| (format!("{}/{}", group.name(), replica.node.node_id), replica))
+        .collect()
 }
 
 fn transactions(groups: &[Group]) -> Check {
     let parked: Option<u64> =
-        groups.iter().map(|it| it.leader()?.number("transactionsParked")).sum();
+        groups.iter().map(|group| group.leader()?.number("transactionsParked")).sum();
     let mut check = Check::new("Parked transactions", parked.map(format::number), UNKNOWN);
     check.link = "/transactions?parked=on";
     if let Some(parked @ 1..) = parked {
@@ -199,10 +201,11 @@ fn transactions(groups: &[Group]) -> Check {
 fn name_servers(replicas: &[Named<'_>]) -> Check {
     let mut brokers = BTreeMap::<(&str, &str), Vec<&str>>::new();
     for (name, replica) in replicas {
-        replica.pairs("nameServers").for_each(|it| brokers.entry(it).or_default().push(name));
+        replica.pairs("nameServers").for_each(|pair| brokers.entry(pair).or_default().push(name));
     }
-    let addresses =
-        |of: &BTreeMap<(&str, &str), _>| of.keys().map(|it| it.0).collect::<BTreeSet<_>>().len();
+    let addresses = |of: &BTreeMap<(&str, &str), _>| {
+        of.keys().map(|pair| pair.0).collect::<BTreeSet<_>>().len()
+    };
     let all = addresses(&brokers);
     brokers.retain(|(_, state), _| *state != "registered");
     let up = all - addresses(&brokers);
@@ -219,9 +222,9 @@ fn name_servers(replicas: &[Named<'_>]) -> Check {
 }
 
 fn disks(replicas: &[Named<'_>]) -> Check {
-    let fullest = replicas.iter().filter_map(|(_, it)| it.disk_ratio()).reduce(f64::max);
+    let fullest = replicas.iter().filter_map(|(_, replica)| replica.disk_ratio()).reduce(f64::max);
     let mut check =
-        Check::new("Fullest disk", fullest.map(|it| format!("{:.0}%", it * 100.0)), UNKNOWN);
+        Check::new("Fullest disk", fullest.map(|ratio| format!("{:.0}%", ratio * 100.0)), UNKNOWN);
     for (status, level, finding) in [
         (
             "full",
@@ -239,8 +242,9 @@ fn disks(replicas: &[Named<'_>]) -> Check {
             "**Disks near `log.disk_high`:** {0}. Add space, or shorten the retention.",
         ),
     ] {
-        let affected =
-            replicas.iter().filter(|(_, it)| it.entry("commitLogDiskStatus") == Some(status));
+        let affected = replicas
+            .iter()
+            .filter(|(_, replica)| replica.entry("commitLogDiskStatus") == Some(status));
         let names: Vec<&str> = affected.map(|(name, _)| &**name).collect();
         if !names.is_empty() {
             check.report(level, finding, &[&names.join(", ")]);
@@ -266,7 +270,9 @@ fn certificates(replicas: &[Named<'_>], own: Option<Timestamp>) -> Check {
     let first = servers.keys().next().copied();
     let mut check =
         Check::new("First certificate expiry", first.map(format::relative), tr("none configured"));
-    for (time, names) in servers.into_iter().take_while(|it| it.0 < now + CERTIFICATE_WARNING_MS) {
+    for (time, names) in
+        servers.into_iter().take_while(|expiry| expiry.0 < now + CERTIFICATE_WARNING_MS)
+    {
         let (level, finding) = match time <= now {
             true => (
                 Level::Critical,
@@ -284,9 +290,9 @@ fn certificates(replicas: &[Named<'_>], own: Option<Timestamp>) -> Check {
 
 fn backups(groups: &[Group]) -> Check {
     let states: Vec<_> =
-        groups.iter().map(|it| it.leader().and_then(Replica::backup_health)).collect();
-    let is_used = states.iter().flatten().any(|it| *it != "off");
-    let current = states.iter().filter(|it| **it == Some("current")).count();
+        groups.iter().map(|group| group.leader().and_then(Replica::backup_health)).collect();
+    let is_used = states.iter().flatten().any(|state| *state != "off");
+    let current = states.iter().filter(|state| **state == Some("current")).count();
     let otherwise = if states.contains(&None) { UNKNOWN } else { tr("off") };
     let mut check =
         Check::new("Current backups", share(current, groups.len()).filter(|_| is_used), otherwise);
@@ -313,15 +319,15 @@ fn backups(groups: &[Group]) -> Check {
 /// `None` unless a replica has tiered storage.
 pub(super) fn tiered_storage(groups: &[Group]) -> Option<Check> {
     let all = replicas(groups);
-    all.iter().find_map(|(_, it)| it.entry("tierDamagedObjects"))?;
+    all.iter().find_map(|(_, replica)| replica.entry("tierDamagedObjects"))?;
     let mut check = Check::new("Tiered storage", Some(tr("healthy")), UNKNOWN);
     for (name, replica) in &all {
-        if let Some(error) = replica.entry("tierError").filter(|it| !it.is_empty()) {
+        if let Some(error) = replica.entry("tierError").filter(|error| !error.is_empty()) {
             check.report(Level::Critical, "**Tiered storage fails on {0}:** {1}", &[name, &error]);
         }
     }
     for group in groups {
-        let highest = |key| group.replicas.iter().filter_map(|it| it.number(key)).max();
+        let highest = |key| group.replicas.iter().filter_map(|replica| replica.number(key)).max();
         if let Some(count @ 1..) = highest("tierDamagedObjects") {
             check.report(
                 Level::Critical,
@@ -329,7 +335,7 @@ pub(super) fn tiered_storage(groups: &[Group]) -> Option<Check> {
                 &[&group.name(), &count],
             );
         }
-        if let Some(lag) = highest("tierUploadLagSeconds").filter(|it| *it > UPLOAD_LAG_SECONDS) {
+        if let Some(lag) = highest("tierUploadLagSeconds").filter(|lag| *lag > UPLOAD_LAG_SECONDS) {
             check.report(
                 Level::Warning,
                 "**Uploads of {0} to tiered storage are {1} behind.** Its disks fill meanwhile.",

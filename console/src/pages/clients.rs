@@ -74,7 +74,7 @@ pub(super) fn row(client: &Connection, quotas: &Quotas) -> Value {
         kind => kind_name(kind),
         protocol => if classic_version.is_some() { "remoting" } else { "gRPC" },
         language => &client.language,
-        version => classic_version.map_or_else(|| client.version.clone(), |it| version(&client.language, it)),
+        version => classic_version.map_or_else(|| client.version.clone(), |number| version(&client.language, number)),
         address => &client.address,
         group => &client.group,
         quota => quotas.limits(LimitedKind::Client, &client.client_id),

@@ -63,7 +63,7 @@ impl Group {
         let mut group = Self { status, raft, replicas };
         // Standbys have a check of their own.
         let standbys: Vec<u64> =
-            group.leader().into_iter().flat_map(|it| it.ids("standbyNodes")).collect();
+            group.leader().into_iter().flat_map(|leader| leader.ids("standbyNodes")).collect();
         let is_standby = |node: &NodeStatus| standbys.contains(&node.node_id);
         group.raft.members.retain(|peer| !peer.node.as_ref().is_some_and(is_standby));
         group
@@ -88,12 +88,12 @@ impl Group {
     /// Whether every replica is up, and connected to the leader.
     pub(super) fn is_complete(&self) -> bool {
         let is_leader = |node: &NodeStatus| node.node_id == self.raft.leader_id;
-        self.replicas.iter().all(|it| it.is_up() && !it.reported_down)
+        self.replicas.iter().all(|replica| replica.is_up() && !replica.reported_down)
             && self
                 .raft
                 .members
                 .iter()
-                .all(|it| it.connected || it.node.as_ref().is_some_and(is_leader))
+                .all(|peer| peer.connected || peer.node.as_ref().is_some_and(is_leader))
     }
 
     /// Bytes that the slowest replica is behind.
@@ -111,7 +111,8 @@ impl Group {
 
     /// The directory may still name a leader that has just died.
     pub(super) fn leader(&self) -> Option<&Replica> {
-        let named = self.replicas.iter().find(|it| it.node.node_id == self.status.leader_id);
+        let named =
+            self.replicas.iter().find(|replica| replica.node.node_id == self.status.leader_id);
         named.filter(|leader| leader.is_up() && self.has_quorum())
     }
 
@@ -124,12 +125,14 @@ impl Group {
             None => msgid("no quorum"),
         };
         let behind = self.raft.members.iter().filter(|peer| peer.eta_ms != Some(0));
-        let behind = behind.filter(|peer| peer.node.as_ref().is_some_and(|it| it.voter)).count();
-        let described = compared.iter().find(|it| it.broker_name == self.name());
+        let behind =
+            behind.filter(|peer| peer.node.as_ref().is_some_and(|node| node.voter)).count();
+        let described = compared.iter().find(|group| group.broker_name == self.name());
         let replicas = self.replicas.iter().map(|replica| {
-            let info = described
-                .and_then(|it| it.replicas.iter().find(|it| it.node_id == replica.node.node_id));
-            self.row(replica, leader, info.and_then(|it| it.build.as_ref()))
+            let info = described.and_then(|group| {
+                group.replicas.iter().find(|info| info.node_id == replica.node.node_id)
+            });
+            self.row(replica, leader, info.and_then(|info| info.build.as_ref()))
         });
         context! {
             name => &self.status.broker_name,
@@ -141,11 +144,11 @@ impl Group {
             voters_up => self.voters().filter(|replica| replica.is_up()).count(),
             survives => (self.voters().count().saturating_sub(1) / 2).saturating_sub(behind),
             backup => self.leader().and_then(Replica::backup),
-            standbys => self.standbys().map(|it| context! {
-                all => it.all,
-                connected => it.connected,
-                lag => it.lag_ms.map_or_else(|| "?".to_owned(), format::seconds),
-                messages => it.messages.map_or_else(|| "?".to_owned(), format::number),
+            standbys => self.standbys().map(|standby| context! {
+                all => standby.all,
+                connected => standby.connected,
+                lag => standby.lag_ms.map_or_else(|| "?".to_owned(), format::seconds),
+                messages => standby.messages.map_or_else(|| "?".to_owned(), format::number),
             }),
             change => &self.raft.change,
             replicas => replicas.collect::<Value>(),
@@ -172,7 +175,7 @@ impl Group {
             _ => msgid("up"),
         };
         let mut round_trips =
-            self.leader().into_iter().flat_map(|it| it.pairs("raftRoundTripMicros"));
+            self.leader().into_iter().flat_map(|leader| leader.pairs("raftRoundTripMicros"));
         let micros = round_trips.find(|(peer, _)| peer.parse() == Ok(id));
         let micros = micros.and_then(|(_, micros)| micros.parse::<f64>().ok());
         let failure = replica.stats.as_ref().and_then(|stats| stats.as_ref().err());
@@ -191,9 +194,9 @@ impl Group {
             disk => replica.disk_ratio(),
             disk_bytes => replica.number("commitLogDirCapacity"),
             started => replica.number("bootTimestamp"),
-            version => build.map(|it| it.version.as_str()),
-            commit => build.map(|it| it.commit.as_str()),
-            feature_level => build.map(|it| it.feature_level),
+            version => build.map(|build| build.version.as_str()),
+            commit => build.map(|build| build.commit.as_str()),
+            feature_level => build.map(|build| build.feature_level),
         }
     }
 }
@@ -204,7 +207,7 @@ impl Replica {
         self.entry("raftRole").filter(|role| *role == "leader")?;
         Some(match self.number("backupAgeSeconds") {
             None => msgid("off"),
-            Some(_) if self.entry("backupError").is_some_and(|it| !it.is_empty()) => {
+            Some(_) if self.entry("backupError").is_some_and(|error| !error.is_empty()) => {
                 msgid("failing")
             }
             Some(_) if self.number("backupTimestamp") == Some(0) => msgid("starting"),

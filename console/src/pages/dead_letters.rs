@@ -34,7 +34,7 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     let listed = ctx.api.stats(stats::of_groups()).await;
     let matches = ctx.search();
     let mut groups = stats::by_group(&listed.groups);
-    groups.retain(|name, it| it.dead_letters > 0 && matches(name));
+    groups.retain(|name, totals| totals.dead_letters > 0 && matches(name));
     let queues = ctx.table("page", groups.into_values().collect(), GroupTotals::to_value);
     ctx.render("dead_letters.html", context! { queues })
 }

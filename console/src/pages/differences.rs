@@ -7,8 +7,9 @@ use crate::locale::{text, tr};
 
 /// `groups` is empty if the comparison failed.
 pub(super) fn check(groups: &[ReplicaComparison]) -> Check {
-    let all_known = groups.iter().flat_map(|it| &it.replicas).all(|it| it.problem.is_empty());
-    let summary = match groups.iter().any(|it| !it.differences.is_empty()) {
+    let all_known =
+        groups.iter().flat_map(|group| &group.replicas).all(|replica| replica.problem.is_empty());
+    let summary = match groups.iter().any(|group| !group.differences.is_empty()) {
         true => Some(tr("different")),
         false => (all_known && !groups.is_empty()).then(|| tr("equal")),
     };
@@ -36,10 +37,10 @@ pub(super) fn check(groups: &[ReplicaComparison]) -> Check {
 }
 
 fn values(difference: &ReplicaDifference) -> String {
-    let values = difference.values.iter().map(|it| {
-        let nodes = Vec::from_iter(it.node_ids.iter().map(u64::to_string)).join(", ");
-        let value = if it.value.is_empty() { tr("not set") } else { &it.value };
-        match it.node_ids.len() {
+    let values = difference.values.iter().map(|setting| {
+        let nodes = Vec::from_iter(setting.node_ids.iter().map(u64::to_string)).join(", ");
+        let value = if setting.value.is_empty() { tr("not set") } else { &setting.value };
+        match setting.node_ids.len() {
             1 => text("{0} on node {1}", &[&value, &nodes]).to_string(),
             _ => text("{0} on nodes {1}", &[&value, &nodes]).to_string(),
         }

@@ -56,7 +56,9 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     let matches = ctx.search();
     let totals = stats::by_group(&measured.groups);
     let mut members = HashMap::<&str, usize>::new();
-    for client in connected.connections.iter().filter(|it| clients::is_member(it, &it.group)) {
+    for client in
+        connected.connections.iter().filter(|client| clients::is_member(client, &client.group))
+    {
         *members.entry(&client.group).or_default() += 1;
     }
     // Broadcasting consumers store neither settings nor offsets.
@@ -120,7 +122,7 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         now.lag = totals.lag;
         lags.push(now);
     }
-    let dead_letters = match totals.as_ref().is_some_and(|it| it.dead_letters > 0) {
+    let dead_letters = match totals.as_ref().is_some_and(|totals| totals.dead_letters > 0) {
         true => latest_dead_letters(api, &name).await,
         false => None,
     };
@@ -133,7 +135,7 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
     let page = context! {
         name => &name,
         group => settings(config),
-        totals => totals.map_or(context! {}, |it| it.to_value()),
+        totals => totals.map_or(context! {}, |totals| totals.to_value()),
         attempts => attempt_limits(&measured.groups, &members),
         dead_letters,
         findings,
@@ -164,10 +166,10 @@ fn rollouts(parts: &[GroupStats]) -> Value {
 
 /// Which limits apply: the consumer group's setting, that of its classic push consumers, or both.
 fn attempt_limits(parts: &[GroupStats], members: &[Connection]) -> Value {
-    let classic = members.iter().filter(|it| clients::is_classic_push(it)).count();
+    let classic = members.iter().filter(|member| clients::is_classic_push(member)).count();
     let by_client =
-        classic > 0 || (members.is_empty() && parts.iter().any(|it| it.has_retry_topic));
-    let limits: BTreeSet<u32> = parts.iter().filter_map(|it| it.classic_max_attempts).collect();
+        classic > 0 || (members.is_empty() && parts.iter().any(|part| part.has_retry_topic));
+    let limits: BTreeSet<u32> = parts.iter().filter_map(|part| part.classic_max_attempts).collect();
     context! {
         by_client,
         by_setting => !by_client || classic < members.len(),
@@ -186,7 +188,7 @@ async fn latest_dead_letters(api: &Api, group: &str) -> Option<Value> {
     request.max = LATEST_DEAD_LETTERS;
     let letters = api.read(request).await.messages;
     Some(
-        context! { rows => letters.iter().map(|it| message::browsed_row(&topic, it)).collect::<Value>() },
+        context! { rows => letters.iter().map(|letter| message::browsed_row(&topic, letter)).collect::<Value>() },
     )
 }
 
@@ -202,16 +204,18 @@ fn handover_marks(handovers: &Handovers, group: &str, progress: &QueueProgress) 
 }
 
 fn queue_row(queue: &QueueProgress, parts: &[GroupStats], members: &[Connection]) -> Value {
-    let of_broker = parts.iter().filter(|it| it.broker_name == queue.broker_name);
-    let mut holders = of_broker.flat_map(|it| &it.holders);
-    let holder = holders.find(|it| it.queue_id == queue.queue_id && it.topic == queue.topic);
-    // A lock outlasts its client.
+    let of_broker = parts.iter().filter(|part| part.broker_name == queue.broker_name);
+    let mut holders = of_broker.flat_map(|part| &part.holders);
     let holder =
-        holder.filter(|it| it.locked || members.iter().any(|m| m.client_id == it.client_id));
-    let is_shared = queue.lasting > 0 || members.iter().any(|it| clients::pops(it, &queue.topic));
+        holders.find(|holder| holder.queue_id == queue.queue_id && holder.topic == queue.topic);
+    // A lock outlasts its client.
+    let holder = holder
+        .filter(|holder| holder.locked || members.iter().any(|m| m.client_id == holder.client_id));
+    let is_shared =
+        queue.lasting > 0 || members.iter().any(|member| clients::pops(member, &queue.topic));
     context! {
-        holder => holder.map(|it| &*it.client_id),
-        locked => holder.is_some_and(|it| it.locked),
+        holder => holder.map(|holder| &*holder.client_id),
+        locked => holder.is_some_and(|holder| holder.locked),
         is_shared,
         topic => &queue.topic,
         broker => &queue.broker_name,

@@ -59,12 +59,13 @@ pub(super) async fn browsed_at(
     request.before = Some(end);
     request.max = 1;
     let found = api.call(request).await?.messages.pop();
-    Ok(found.filter(|it| it.stored.as_ref().is_some_and(|stored| stored.offset == offset)))
+    Ok(found
+        .filter(|browsed| browsed.stored.as_ref().is_some_and(|stored| stored.offset == offset)))
 }
 
 pub(super) fn browsed_row(topic: &str, browsed: &BrowsedMessage) -> Value {
-    let letter = browsed.dead_letter.as_ref().map(|it| {
-        context! { origin => &it.origin_topic, attempts => it.attempts, resent => it.resent }
+    let letter = browsed.dead_letter.as_ref().map(|letter| {
+        context! { origin => &letter.origin_topic, attempts => letter.attempts, resent => letter.resent }
     });
     let recipient = recipient(browsed);
     let is_copy = browsed.is_copy || recipient.is_some();

@@ -31,8 +31,11 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     let mut request = stats::of_groups();
     request.with_history = api.may_read_cluster();
     // A broker group without a leader must not stall the page.
-    let timeout =
-        if statuses.iter().all(|it| it.leader_id != 0) { READ_TIMEOUT } else { STATUS_TIMEOUT };
+    let timeout = if statuses.iter().all(|status| status.leader_id != 0) {
+        READ_TIMEOUT
+    } else {
+        STATUS_TIMEOUT
+    };
     let (groups, (listed, failure), (connected, _), compared) = join!(
         join_all(statuses.into_iter().map(|status| Group::read(api, status))),
         api.partial_stats(request, timeout),
@@ -50,14 +53,14 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     }
     checks.push(differences::check(&compared));
     let mut worst = |key: fn(&GroupTotals<'_>) -> Option<u64>| {
-        consumers.sort_by_key(|it| Reverse(key(it)));
-        let rows = consumers.iter().filter(|it| key(it).is_some()).take(WORST_GROUPS);
+        consumers.sort_by_key(|group| Reverse(key(group)));
+        let rows = consumers.iter().filter(|group| key(group).is_some()).take(WORST_GROUPS);
         context! { rows => rows.map(GroupTotals::to_value).collect::<Value>() }
     };
     let page = context! {
         incomplete => failure.is_some(),
-        lagging => worst(|it| (it.lag > 0).then_some(it.age_ms)),
-        failing => worst(|it| (it.pending > 0).then_some(it.last_dead_letter_ms)),
+        lagging => worst(|group| (group.lag > 0).then_some(group.age_ms)),
+        failing => worst(|group| (group.pending > 0).then_some(group.last_dead_letter_ms)),
         groups => groups.iter().map(|group| group.to_value(&compared)).collect::<Value>(),
         traffic => api.may_read_cluster().then(|| chart(FULL_WIDTH, &listed.history, &[PRODUCED, DELIVERED])),
         ..checks::to_value(&checks)

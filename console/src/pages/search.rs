@@ -26,7 +26,7 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     let params = &ctx.params;
     let topic = ctx.params.text("topic");
     let is_search =
-        ["id", "key", "tag", "sql", "body", "from", "until"].iter().any(|it| params.has(it));
+        ["id", "key", "tag", "sql", "body", "from", "until"].iter().any(|name| params.has(name));
     let group = topic.strip_prefix(DEAD_LETTER_PREFIX);
     if group.is_some() {
         ctx.api.check_operator_secret().await;
@@ -93,10 +93,11 @@ async fn browse(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
         request.before = Some(parse_cursor(ctx.params.text("before")).ok_or_else(invalid)?);
     }
     let page = read_page(ctx, request).await?;
-    let rows = page.messages.iter().map(|it| message::browsed_row(topic, it));
-    let next = page.next.map(|it| {
-        let cursor = format!("{}:{}:{}:{}", it.stored_ms, it.queue_id, it.offset, it.broker_name);
-        context! { link => ctx.link_with("before", &cursor), time => it.stored_ms }
+    let rows = page.messages.iter().map(|browsed| message::browsed_row(topic, browsed));
+    let next = page.next.map(|next| {
+        let cursor =
+            format!("{}:{}:{}:{}", next.stored_ms, next.queue_id, next.offset, next.broker_name);
+        context! { link => ctx.link_with("before", &cursor), time => next.stored_ms }
     });
     Ok(context! {
         messages => context! { rows => rows.collect::<Value>() },
@@ -145,7 +146,9 @@ async fn look_up(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
     found.messages.retain(|stored| {
         let Some(message) = &stored.message else { return false };
         wanted.queue_id.is_none_or(|id| id == stored.queue_id)
-            && tags.matches(message.system_properties.as_ref().and_then(|it| it.tag.as_deref()))
+            && tags.matches(
+                message.system_properties.as_ref().and_then(|system| system.tag.as_deref()),
+            )
             && (wanted.body.is_empty()
                 || String::from_utf8_lossy(&body::plain(message)).contains(&wanted.body))
     });

@@ -13,7 +13,7 @@ const BEHIND_MS: u64 = 60_000;
 pub(super) fn check(groups: &[Group]) -> Option<Check> {
     let all: Vec<_> = groups.iter().map(Group::standbys).collect();
     all.iter().flatten().next()?;
-    let lags: Option<Vec<u64>> = all.iter().flatten().map(|it| it.lag_ms).collect();
+    let lags: Option<Vec<u64>> = all.iter().flatten().map(|standby| standby.lag_ms).collect();
     let worst = lags.and_then(|lags| lags.into_iter().max());
     let mut check = Check::new("Standby lag", worst.map(format::seconds), UNKNOWN);
     for (group, standbys) in groups.iter().zip(all) {

@@ -36,11 +36,11 @@ pub(super) fn by_group(parts: &[GroupStats]) -> BTreeMap<&str, GroupTotals<'_>> 
     for part in parts {
         let sum = groups.entry(&*part.group).or_default();
         sum.name = &part.group;
-        for it in &part.topics {
-            sum.topics.extend(Some(&*it.topic).filter(|name| !name.starts_with(RETRY_PREFIX)));
-            sum.lag += it.lag;
-            sum.in_flight += it.in_flight;
-            sum.age_ms = sum.age_ms.max(it.age_ms);
+        for topic in &part.topics {
+            sum.topics.extend(Some(&*topic.topic).filter(|name| !name.starts_with(RETRY_PREFIX)));
+            sum.lag += topic.lag;
+            sum.in_flight += topic.in_flight;
+            sum.age_ms = sum.age_ms.max(topic.age_ms);
         }
         sum.dead_letters += part.dead_letters;
         sum.pending += part.pending_dead_letters;
@@ -80,19 +80,20 @@ pub(super) fn by_topic(parts: &[TopicStats]) -> BTreeMap<&str, Value> {
 
 fn topic_totals(parts: &[&TopicStats]) -> Value {
     // Broker groups may have different defaults.
-    let times: BTreeSet<u64> = parts.iter().map(|it| it.retention_ms.unwrap_or(u64::MAX)).collect();
+    let times: BTreeSet<u64> =
+        parts.iter().map(|part| part.retention_ms.unwrap_or(u64::MAX)).collect();
     let shown =
         |ms: &u64| if *ms == u64::MAX { tr("forever").to_owned() } else { format::span(*ms) };
-    let tiers = || parts.iter().filter_map(|it| it.tier.as_ref());
-    let local_bytes: u64 = parts.iter().map(|it| it.bytes).sum();
-    let local_messages: u64 = parts.iter().map(|it| it.messages).sum();
+    let tiers = || parts.iter().filter_map(|part| part.tier.as_ref());
+    let local_bytes: u64 = parts.iter().map(|part| part.bytes).sum();
+    let local_messages: u64 = parts.iter().map(|part| part.messages).sum();
     context! {
-        bytes => local_bytes + tiers().map(|it| it.offloaded_bytes).sum::<u64>(),
-        messages => local_messages + tiers().map(|it| it.offloaded_messages).sum::<u64>(),
+        bytes => local_bytes + tiers().map(|tier| tier.offloaded_bytes).sum::<u64>(),
+        messages => local_messages + tiers().map(|tier| tier.offloaded_messages).sum::<u64>(),
         local_bytes,
-        tiered_bytes => tiers().map(|it| it.tiered_bytes).reduce(u64::saturating_add),
-        upload_lag => tiers().filter(|it| it.uploads).map(|it| it.upload_lag_ms).max(),
-        rate => parts.iter().map(|it| it.messages_per_second).sum::<f64>(),
+        tiered_bytes => tiers().map(|tier| tier.tiered_bytes).reduce(u64::saturating_add),
+        upload_lag => tiers().filter(|tier| tier.uploads).map(|tier| tier.upload_lag_ms).max(),
+        rate => parts.iter().map(|part| part.messages_per_second).sum::<f64>(),
         retention_ms => times.first().copied(),
         retention => times.iter().map(shown).collect::<Vec<_>>().join(" / "),
     }

@@ -37,7 +37,8 @@ pub(super) fn delivery(message: &InFlight) -> Value {
 pub(super) async fn findings(api: &Api, queues: &[QueueProgress], in_flight: &[InFlight]) -> Value {
     let waiting_behind = |message: &InFlight| {
         let place = (&message.topic, &message.broker_name, message.queue_id);
-        let queue = queues.iter().find(|it| (&it.topic, &it.broker_name, it.queue_id) == place);
+        let queue =
+            queues.iter().find(|queue| (&queue.topic, &queue.broker_name, queue.queue_id) == place);
         queue.map_or(0, |queue| queue.waiting)
     };
     let held: Vec<Value> = in_flight

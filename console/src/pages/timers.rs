@@ -25,7 +25,8 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
         let place = |timer: &Timer| TimerPlace { due_ms: timer.due_ms, number: timer.number };
         request.timers = stretch.timers.iter().map(place).collect();
         let messages = pending::read(&ctx.api, request).await;
-        let rows = stretch.timers.iter().enumerate().map(|(nth, it)| row(it, messages.get(nth)));
+        let rows =
+            stretch.timers.iter().enumerate().map(|(nth, timer)| row(timer, messages.get(nth)));
         context! {
             name => &stretch.broker_name,
             waiting => stretch.waiting,

@@ -57,7 +57,7 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     // Retry and dead-letter topics come last.
     topics.sort_by_key(|topic| name(topic).starts_with('%'));
     let topics = ctx.table("page", topics, |topic| row(topic, totals.get(name(topic))));
-    let has_tier = measured.topics.iter().any(|it| it.tier.is_some());
+    let has_tier = measured.topics.iter().any(|topic| topic.tier.is_some());
     ctx.render("topics.html", context! { topics, has_tier })
 }
 
@@ -87,7 +87,8 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     connections.retain(|client| client.topics.contains_key(&name));
     let groups = stats::by_group(&measured.groups).into_iter().collect();
     let groups = ctx.table("groups", groups, |(group, totals): &(&str, stats::GroupTotals<'_>)| {
-        let consumers = connections.iter().filter(|it| clients::is_member(it, group)).count();
+        let consumers =
+            connections.iter().filter(|client| clients::is_member(client, group)).count();
         let quota = quotas.limits(LimitedKind::Group, group);
         context! { consumers, quota, ..totals.to_value() }
     });

@@ -32,11 +32,14 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     }
     let more = continuations(&open);
     let matches = ctx.search();
-    open.retain(|it| {
-        [&it.transaction_id, &it.message_id, &it.client_id].iter().any(|it| matches(it))
+    open.retain(|transaction| {
+        [&transaction.transaction_id, &transaction.message_id, &transaction.client_id]
+            .iter()
+            .any(|id| matches(id))
     });
     let messages = half_messages(&ctx.api, &open).await;
-    let row = |it: &Transaction| row(it, messages.get(&it.transaction_id));
+    let row =
+        |transaction: &Transaction| row(transaction, messages.get(&transaction.transaction_id));
     let page = context! { transactions => ctx.table("page", open, row), more, needs_topic };
     ctx.render("transactions.html", page)
 }

@@ -27,15 +27,16 @@ type Points = Vec<(f64, f64)>;
 /// A line's name, and its value in a sample.
 type Line = (&'static str, fn(&TrafficSample) -> f64);
 
-pub(crate) const PRODUCED: Line = ("Produced", |it| it.produced_per_second);
-pub(crate) const DELIVERED: Line = ("Delivered", |it| it.delivered_per_second);
-pub(crate) const LAG: Line = ("Lag", |it| it.lag as f64);
+pub(crate) const PRODUCED: Line = ("Produced", |sample| sample.produced_per_second);
+pub(crate) const DELIVERED: Line = ("Delivered", |sample| sample.delivered_per_second);
+pub(crate) const LAG: Line = ("Lag", |sample| sample.lag as f64);
 
 /// A chart for the template: its `svg`, and its `legend` with the latest values.
 pub(crate) fn chart(width: u32, history: &[TrafficSample], lines: &[Line]) -> Value {
     let now = wall_now().0;
-    let x = |it: &TrafficSample| -(now.saturating_sub(it.time_ms) as f64) / 1000.0;
-    let points = |(name, y): &Line| (*name, history.iter().map(|it| (x(it), y(it))).collect());
+    let x = |sample: &TrafficSample| -(now.saturating_sub(sample.time_ms) as f64) / 1000.0;
+    let points =
+        |(name, y): &Line| (*name, history.iter().map(|sample| (x(sample), y(sample))).collect());
     let lines: &[(&str, Points)] = &lines.iter().map(points).collect::<Vec<_>>();
     let mut svg = String::new();
     if let Err(error) = draw(&mut svg, width, now, lines) {

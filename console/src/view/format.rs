@@ -58,9 +58,11 @@ pub(super) fn time_of_day(millis: u64) -> String {
 }
 
 fn local_time(millis: u64, format: &str) -> String {
-    let time = i64::try_from(millis).ok().and_then(|it| jiff::Timestamp::from_millisecond(it).ok());
-    let time = time.map(|it| locale::zone().to_datetime(it));
-    time.map_or_else(|| format!("{millis} ms"), |it| it.strftime(format).to_string())
+    let time = i64::try_from(millis)
+        .ok()
+        .and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
+    let time = time.map(|time| locale::zone().to_datetime(time));
+    time.map_or_else(|| format!("{millis} ms"), |time| time.strftime(format).to_string())
 }
 
 /// `5s ago`, `in 2h 10m`

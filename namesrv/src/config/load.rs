@@ -99,7 +99,8 @@ mod tests {
             "limits.send_bytes=9MiB",
             "limits.receive_bytes=10MiB",
         ];
-        let loaded = load(settings.map(|it| ["--set", it]).as_flattened(), &[]).expect("valid");
+        let loaded =
+            load(settings.map(|setting| ["--set", setting]).as_flattened(), &[]).expect("valid");
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, loaded.print()).expect("written");
         let path = file.path().to_str().expect("a path");

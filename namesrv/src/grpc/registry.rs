@@ -49,7 +49,7 @@ impl RegistryService {
         standby: Option<StandbyReport>,
     ) -> Response<RegisterResponse> {
         let base = metadata.get(header::TOPICS_BASE);
-        let base = base.and_then(|it| it.to_str().ok()?.parse().ok());
+        let base = base.and_then(|value| value.to_str().ok()?.parse().ok());
         let response = self.state.register_since(report, base, standby);
         self.metrics.count_report(response.refused.is_empty());
         let broker_name = &report.broker_name;

@@ -84,7 +84,7 @@ impl FromStr for Pattern {
         let is_prefix = name != pattern;
         Ok(Self {
             of,
-            name: stored.map_or_else(|| name.to_owned(), |it| it.to_string()),
+            name: stored.map_or_else(|| name.to_owned(), |stored| stored.to_string()),
             is_prefix,
         })
     }

@@ -111,7 +111,7 @@ impl<'a> DedupRule<'a> {
 
 fn is_property_name(name: &str) -> bool {
     (1..=MAX_PROPERTY_NAME_BYTES).contains(&name.len())
-        && !name.contains(|it: char| it.is_whitespace() || it.is_control())
+        && !name.contains(|c: char| c.is_whitespace() || c.is_control())
 }
 
 /// `None` if all parts are empty. It is on disk: it must never change.

@@ -58,8 +58,10 @@ impl PlacementHistory {
         let placement = keys.placement.clone().unwrap_or_default();
         if placement.version > self.version() {
             let own = placement.keys_at(broker);
-            let before = self.epochs.last().and_then(|it| it.keys.clone()).unwrap_or_default();
-            let gaining_queues: Vec<_> = own.gainers(&before).iter().map(|it| it - 1).collect();
+            let before =
+                self.epochs.last().and_then(|epoch| epoch.keys.clone()).unwrap_or_default();
+            let gaining_queues: Vec<_> =
+                own.gainers(&before).iter().map(|owner| owner - 1).collect();
             self.epochs.push(Epoch {
                 version: placement.version,
                 keys: Some(own),

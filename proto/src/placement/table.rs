@@ -54,7 +54,7 @@ impl KeyPlacement {
     pub fn moved(&self, to: &str, version: u64) -> Self {
         // A producer may still have the route from before the last move.
         let mut former = self.former.clone();
-        former.retain(|it| it.broker_name != to);
+        former.retain(|host| host.broker_name != to);
         let mut queues = 0;
         for host in &self.queues {
             former
@@ -78,7 +78,7 @@ impl KeyPlacement {
 
     /// Where a queue went when the whole topic moved.
     pub fn successor(&self, broker: &str, queue: QueueId) -> Option<(&str, QueueId)> {
-        let former = self.former.iter().find(|it| it.broker_name == broker)?;
+        let former = self.former.iter().find(|host| host.broker_name == broker)?;
         let host = self.queues.first()?;
         let id = former.first_queue.wrapping_add(queue.0).checked_rem(host.queues)?;
         Some((&host.broker_name, QueueId(id)))

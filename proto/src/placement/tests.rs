@@ -129,7 +129,10 @@ fn a_key_is_the_digest_of_its_text() {
             system_properties: Some(system.into()),
             ..Default::default()
         };
-        DedupRule::parse(rule).unwrap().identify(&message.encode_to_vec()).map(|it| it.coarse_key)
+        DedupRule::parse(rule)
+            .unwrap()
+            .identify(&message.encode_to_vec())
+            .map(|identity| identity.coarse_key)
     };
     let abc = Some(0x9001_5098_3cd2_4fb0_d696_3f7d_28e1_7f72);
     assert_eq!([key("id", &[]), key("keys", &["abc"]), key("property:order", &[])], [abc; 3]);

@@ -36,7 +36,8 @@ impl Delay {
             let parse = |text: &String| text.parse().map_err(|_| InvalidSend::NotANumber(name));
             reserved.get(name).map(parse).transpose()
         };
-        if let Some((level, delay)) = number(properties::DELAY)?.and_then(|it| levels.get(it)) {
+        if let Some((level, delay)) = number(properties::DELAY)?.and_then(|level| levels.get(level))
+        {
             return Ok(Some(Self { due: now.plus(delay), level: Some(level) }));
         }
         // A consumer forwards a message whose timer has fired.

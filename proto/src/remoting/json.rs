@@ -94,7 +94,8 @@ mod tests {
 
     #[test]
     fn constants_are_found_by_ordinal_and_name() {
-        let found = ["1", "BroadCasting", "2", ""].map(|it| constant(it, &["BROADCASTING", "B"]));
+        let found =
+            ["1", "BroadCasting", "2", ""].map(|text| constant(text, &["BROADCASTING", "B"]));
         assert_eq!(found, [Some("B"), Some("BROADCASTING"), None, None]);
     }
 }

@@ -87,8 +87,10 @@ pub fn retrying_group(topic: &Topic) -> Option<ConsumerGroup> {
 /// Whether the members of a consumer group that leave rebalancing to the broker pop a topic.
 #[doc(hidden)]
 pub fn is_pop_mode(options: Option<&GroupOptions>, topic: &Topic, by_default: bool) -> bool {
-    let is_in = |topics: &[String]| topics.iter().any(|it| it == topic.as_str());
-    options.map_or(by_default, |it| is_in(&it.pop_topics) || by_default && !is_in(&it.pull_topics))
+    let is_in = |topics: &[String]| topics.iter().any(|name| name == topic.as_str());
+    options.map_or(by_default, |options| {
+        is_in(&options.pop_topics) || by_default && !is_in(&options.pull_topics)
+    })
 }
 
 /// The sender that a classic half message is stored with: any member of its producer group.

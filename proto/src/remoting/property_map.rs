@@ -61,7 +61,7 @@ impl<'a> PropertyMap<'a> {
             (properties::KEYS, lacks(properties::KEYS).then(|| system.keys.join(" ").into())),
             (properties::SHARDING_KEY, text(&system.message_group)),
             (properties::LITE_TOPIC, text(&system.lite_topic)),
-            (properties::PRIORITY, system.priority.map(|it| it.to_string().into())),
+            (properties::PRIORITY, system.priority.map(|priority| priority.to_string().into())),
             (properties::TRACE_CONTEXT, text(&system.trace_context)),
             // Clients set a message's transaction id only if it has this.
             (properties::TRANSACTION, transactional.then_some("true".into())),
@@ -81,7 +81,7 @@ impl<'a> PropertyMap<'a> {
         let derived = self.derived.iter().find(|(known, _)| *known == name);
         // Tag filters see only the message's tag, so SQL must not see another one.
         let user = || self.user.get(name).filter(|_| name != "TAGS");
-        let stored = || self.reserved.and_then(|it| it.get(name)).or_else(user);
+        let stored = || self.reserved.and_then(|reserved| reserved.get(name)).or_else(user);
         derived.map(|(_, value)| &**value).or_else(|| stored().map(String::as_str))
     }
 

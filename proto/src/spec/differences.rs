@@ -47,7 +47,8 @@ pub fn topic_settings(spec: &TopicSpec) -> Settings {
     }
     for host in &spec.hosts {
         for (key, value) in host_settings(host) {
-            settings.extend(value.map(|it| (format!("brokers.{}.{key}", host.broker_name), it)));
+            settings
+                .extend(value.map(|value| (format!("brokers.{}.{key}", host.broker_name), value)));
         }
     }
     settings
@@ -55,7 +56,7 @@ pub fn topic_settings(spec: &TopicSpec) -> Settings {
 
 fn host_settings(host: &TopicHost) -> [(&'static str, Option<String>); 12] {
     let options = host.options.clone().unwrap_or_default();
-    let flag = |value: Option<bool>| value.map(|it| it.to_string());
+    let flag = |value: Option<bool>| value.map(|value| value.to_string());
     [
         ("queues", Some(host.write_queues().to_string())),
         ("read_queues", Some(host.read_queues().to_string())),
@@ -64,11 +65,14 @@ fn host_settings(host: &TopicHost) -> [(&'static str, Option<String>); 12] {
         ("trace", flag(options.trace)),
         ("order", flag(options.order)),
         ("order_conf", options.order_conf),
-        ("sys_flag", options.sys_flag.map(|it| it.to_string())),
+        ("sys_flag", options.sys_flag.map(|flag| flag.to_string())),
         ("multi_tag", flag(options.multi_tag)),
         ("write_wiped", flag(options.write_wiped)),
-        ("static_queues", options.static_queues.map(|it| format!("{:?}", it.logical_ids))),
-        ("move_stage", options.migration.map(|it| it.stage().as_str_name().to_owned())),
+        ("static_queues", options.static_queues.map(|queues| format!("{:?}", queues.logical_ids))),
+        (
+            "move_stage",
+            options.migration.map(|migration| migration.stage().as_str_name().to_owned()),
+        ),
     ]
 }
 
@@ -89,7 +93,8 @@ pub fn group_settings(spec: &GroupSpec) -> Settings {
     for (table, values) in
         [("request_modes", &spec.request_modes), ("attributes", &spec.attributes)]
     {
-        settings.extend(values.iter().map(|(key, it)| (format!("{table}.{key}"), it.clone())));
+        settings
+            .extend(values.iter().map(|(key, value)| (format!("{table}.{key}"), value.clone())));
     }
     settings
 }

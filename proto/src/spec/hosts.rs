@@ -14,11 +14,13 @@ impl StoredTopic {
     /// are. Without a route if the topic is not placed there.
     pub fn route_for(&self, host: &str) -> SpecParts {
         let mut hosts = self.spec().hosts;
-        let Some(own) = hosts.iter().find(|it| it.broker_name == host).cloned() else {
+        let Some(own) = hosts.iter().find(|other| other.broker_name == host).cloned() else {
             return SpecParts { topic: self.name().to_owned(), ..SpecParts::default() };
         };
         let is_shared = hosts.len() > 1;
-        hosts.retain(|it| *it != TopicHost { broker_name: it.broker_name.clone(), ..own.clone() });
+        hosts.retain(|other| {
+            *other != TopicHost { broker_name: other.broker_name.clone(), ..own.clone() }
+        });
         SpecParts {
             topic: self.name().to_owned(),
             route: self.update(&own),
@@ -39,7 +41,7 @@ impl StoredTopic {
             match self.with_all_hosts(source) {
                 Some(whole) => {
                     parts = whole.route_for(host);
-                    let options = whole.queues.get(host).and_then(|it| it.options.clone());
+                    let options = whole.queues.get(host).and_then(|queues| queues.options.clone());
                     let route = parts.route.get_or_insert_default();
                     route.options = Some(explicit(options.unwrap_or_default()));
                 }
@@ -52,10 +54,12 @@ impl StoredTopic {
             }
         }
         let known = known.unwrap_or(&nothing);
-        parts.retention =
-            Some(self.retention()).filter(|it| it.version > known.retention().version);
-        parts.attributes =
-            self.attributes.clone().filter(|it| it.version > known.attributes_version());
+        parts.retention = Some(self.retention())
+            .filter(|retention| retention.version > known.retention().version);
+        parts.attributes = self
+            .attributes
+            .clone()
+            .filter(|attributes| attributes.version > known.attributes_version());
         parts
     }
 
@@ -65,12 +69,13 @@ impl StoredTopic {
 
     /// This topic with the settings of every host, if `source` stored them with its route.
     fn with_all_hosts(&self, source: &str) -> Option<Self> {
-        let others = self.other_hosts.as_ref().filter(|it| it.version == self.info.version)?;
+        let others =
+            self.other_hosts.as_ref().filter(|others| others.version == self.info.version)?;
         let usual = self.queues.get(source)?;
         let mut whole = self.clone();
         for place in &self.info.placement {
             let name = &place.broker_name;
-            let queues = match others.hosts.iter().find(|it| it.broker_name == *name) {
+            let queues = match others.hosts.iter().find(|host| host.broker_name == *name) {
                 Some(host) => QueueConfig {
                     read_queues: host.read_queues(),
                     write_queues: host.write_queues(),
@@ -93,7 +98,7 @@ impl StoredTopic {
         source: &str,
     ) -> Option<UpdateTopicRequest> {
         let config = self.info.config.as_ref()?;
-        let write = self.info.placement.iter().find(|it| it.broker_name == host)?.queues;
+        let write = self.info.placement.iter().find(|place| place.broker_name == host)?.queues;
         let mut own = TopicHost {
             broker_name: host.to_owned(),
             read_queues: Some(write.max(1)),
@@ -112,7 +117,7 @@ impl StoredTopic {
                     Some(read_count_after(queues.read_queues, queues.write_queues, write));
             }
         }
-        let options = self.queues.get(source).and_then(|it| it.options.as_ref());
+        let options = self.queues.get(source).and_then(|queues| queues.options.as_ref());
         let local_time_ms = Some(options.map_or(0, TopicOptions::local_time_ms));
         let trace = options.and_then(|options| options.trace);
         let options = Some(TopicOptions { local_time_ms, trace, ..TopicOptions::default() });
@@ -121,7 +126,7 @@ impl StoredTopic {
 
     fn update(&self, own: &TopicHost) -> Option<UpdateTopicRequest> {
         let placement = self.info.placement.clone();
-        let queues = placement.iter().find(|it| it.broker_name == own.broker_name)?.queues;
+        let queues = placement.iter().find(|place| place.broker_name == own.broker_name)?.queues;
         let route = PutTopicRequest {
             config: Some(TopicConfig { queues, ..self.info.config.clone()? }),
             version: self.info.version,

@@ -14,9 +14,9 @@ fn change(edit: impl FnOnce(&mut GroupSpec)) -> GroupSpec {
 #[test]
 fn a_change_versions_only_the_parts_that_it_names() {
     let old = StoredGroup::new("billing");
-    let new = old.changed(&change(|it| it.enabled = Some(false)), 5).unwrap();
+    let new = old.changed(&change(|change| change.enabled = Some(false)), 5).unwrap();
     let parts = new.parts_newer_than(&old);
-    assert!(parts.switch.is_some_and(|it| !it.enabled && it.version == 5));
+    assert!(parts.switch.is_some_and(|switch| !switch.enabled && switch.version == 5));
     assert!(parts.config.is_none() && parts.options.is_none() && parts.attributes.is_none());
     let found = differences(&group_settings(&old.spec()), &group_settings(&new.spec()));
     assert_eq!(found.len(), 1);
@@ -29,8 +29,8 @@ fn a_change_versions_only_the_parts_that_it_names() {
 #[test]
 fn the_newer_version_of_each_part_wins() {
     let base = StoredGroup::new("billing");
-    let disabled = base.changed(&change(|it| it.enabled = Some(false)), 5).unwrap();
-    let ordered = base.changed(&change(|it| it.fifo = Some(true)), 4).unwrap();
+    let disabled = base.changed(&change(|change| change.enabled = Some(false)), 5).unwrap();
+    let ordered = base.changed(&change(|change| change.fifo = Some(true)), 4).unwrap();
     for (mut merged, other) in [(disabled.clone(), &ordered), (ordered.clone(), &disabled)] {
         merged.merge(other);
         assert!(merged.config.fifo && merged.config.disabled);
@@ -41,9 +41,9 @@ fn the_newer_version_of_each_part_wins() {
 #[test]
 fn one_invalid_setting_refuses_the_change() {
     let edits: [fn(&mut GroupSpec); 3] = [
-        |it| it.max_attempts = Some(1001),
-        |it| it.attributes = [("priority.factor".into(), "101".into())].into(),
-        |it| it.request_modes = [("orders".into(), "PUSH".into())].into(),
+        |change| change.max_attempts = Some(1001),
+        |change| change.attributes = [("priority.factor".into(), "101".into())].into(),
+        |change| change.request_modes = [("orders".into(), "PUSH".into())].into(),
     ];
     for edit in edits {
         assert!(StoredGroup::new("billing").changed(&change(edit), 1).is_err());

@@ -30,7 +30,7 @@ impl StoredTopic {
     /// Takes the newer parts of `other`, and the settings of its hosts.
     pub fn merge(&mut self, other: &Self) {
         let own = self.retention();
-        let retention = Some(other.retention()).filter(|it| it.version > own.version);
+        let retention = Some(other.retention()).filter(|retention| retention.version > own.version);
         let retention = retention.unwrap_or(own);
         if self.info.config.is_none() || other.info.version > self.info.version {
             self.info = other.info.clone();
@@ -62,7 +62,7 @@ impl StoredTopic {
     }
 
     pub fn attributes_version(&self) -> u64 {
-        self.attributes.as_ref().map_or(0, |it| it.version)
+        self.attributes.as_ref().map_or(0, |attributes| attributes.version)
     }
 
     /// The keys of the newest route that has any.
@@ -79,10 +79,10 @@ impl StoredTopic {
             let stored = self.queues.get(&place.broker_name);
             TopicHost {
                 broker_name: place.broker_name.clone(),
-                read_queues: Some(stored.map_or(place.queues.max(1), |it| it.read_queues)),
-                write_queues: Some(stored.map_or(place.queues, |it| it.write_queues)),
-                permission: Some(stored.map_or(config.permission, |it| it.permission)),
-                options: Some(stored.and_then(|it| it.options.clone()).unwrap_or_default()),
+                read_queues: Some(stored.map_or(place.queues.max(1), |stored| stored.read_queues)),
+                write_queues: Some(stored.map_or(place.queues, |stored| stored.write_queues)),
+                permission: Some(stored.map_or(config.permission, |stored| stored.permission)),
+                options: Some(stored.and_then(|stored| stored.options.clone()).unwrap_or_default()),
             }
         });
         TopicSpec {
@@ -121,8 +121,8 @@ pub fn explicit(options: TopicOptions) -> TopicOptions {
 /// An item is in neither form, or sets an empty value.
 pub fn attribute_changes(items: &[String]) -> Result<AttributeMap, InvalidAttribute> {
     let mut changes = AttributeMap::new();
-    for item in items.iter().map(|it| it.trim()).filter(|it| !it.is_empty()) {
-        let set = item.strip_prefix('+').and_then(|it| it.split_once('='));
+    for item in items.iter().map(|item| item.trim()).filter(|item| !item.is_empty()) {
+        let set = item.strip_prefix('+').and_then(|pair| pair.split_once('='));
         let set = set.filter(|(_, value)| !value.is_empty());
         let change = set.or_else(|| Some((item.strip_prefix('-')?, "")));
         let (name, value) = change.ok_or_else(|| InvalidAttribute::Syntax(item.to_owned()))?;
@@ -145,14 +145,15 @@ pub fn changed_attributes(old: &AttributeMap, changes: &AttributeMap) -> Attribu
 /// One of them is invalid.
 pub fn validate_topic(change: &TopicSpec) -> Result<Topic, InvalidSpec> {
     let topic: Topic = change.topic.parse()?;
-    let is_type = |number: &i32| MessageType::try_from(*number).is_ok_and(|it| it as i32 > 0);
+    let is_type = |number: &i32| MessageType::try_from(*number).is_ok_and(|kind| kind as i32 > 0);
     if !change.accepts.iter().all(is_type) {
         return Err(InvalidSpec::new("accepts", "holds an unknown message type"));
     }
     TopicAttributes::parse(&changed_attributes(&AttributeMap::new(), &change.attributes))?;
     dedup::validate(&topic, change)?;
     for host in &change.hosts {
-        let is_known = |number| Permission::try_from(number).is_ok_and(|it| it as i32 > 0);
+        let is_known =
+            |number| Permission::try_from(number).is_ok_and(|permission| permission as i32 > 0);
         if !host.permission.is_none_or(is_known) {
             return Err(InvalidSpec::new("permission", "must be none, read, write or both"));
         }

@@ -92,7 +92,7 @@ impl<'a> Transcoder<'a> {
             keys.push(b' ');
         }
         keys.pop();
-        let priority = message.priority.map(|it| it.to_string()).unwrap_or_default();
+        let priority = message.priority.map(|priority| priority.to_string()).unwrap_or_default();
         let if_transactional = |value| if message.is_transactional { value } else { &[][..] };
         let derived = [
             (properties::UNIQ_KEY, message.message_id),
@@ -110,8 +110,9 @@ impl<'a> Transcoder<'a> {
         });
         text.extend_from_slice(constant.as_bytes());
         // Repeated, since a client keeps the later value.
-        let has_cluster = own_cluster
-            .is_none_or(|it| properties::push_bytes(text, properties::CLUSTER.as_bytes(), it));
+        let has_cluster = own_cluster.is_none_or(|cluster| {
+            properties::push_bytes(text, properties::CLUSTER.as_bytes(), cluster)
+        });
         has_stored && has_derived && has_cluster && text.len() <= properties::RECORD_BYTES
     }
 }
@@ -151,7 +152,7 @@ mod tests {
         ) -> Message {
             let system = v2::SystemProperties {
                 tag, keys, message_id, message_type, born_host, queue_id, message_group, lite_topic,
-                trace_context, priority, born_timestamp: born.map(|it| Timestamp(it).into()),
+                trace_context, priority, born_timestamp: born.map(|millis| Timestamp(millis).into()),
                 ..Default::default()
             };
             let classic = classic.map(|([flag, compression, reconsume_times], properties)| {
@@ -167,7 +168,7 @@ mod tests {
     fn parts(record: &[u8], topic: &Topic) -> (Vec<u8>, BTreeMap<String, String>) {
         assert_eq!(record[..4], u32::try_from(record.len()).unwrap().to_be_bytes());
         let name = topic_name(topic.as_str()).as_bytes();
-        let at = record.windows(name.len()).position(|it| it == name).unwrap();
+        let at = record.windows(name.len()).position(|window| window == name).unwrap();
         let text = from_utf8(&record[at + name.len() + 2..]).unwrap();
         (
             record[4..at].to_vec(),
