@@ -105,10 +105,7 @@ async fn main() -> anyhow::Result<()> {
         let id = format!("{run}-{number}");
         let message = Message::new("transfers", amount.to_string()).property("transfer", &id);
         let book = |_receipt| async {
-            match bank.withdraw(&id, amount) {
-                true => Resolution::Commit,
-                false => Resolution::Rollback,
-            }
+            if bank.withdraw(&id, amount) { Resolution::Commit } else { Resolution::Rollback }
         };
         let (_, resolution) = producer.send_in_transaction(message, book).await?;
         println!("transfer {number} of {amount}: {resolution:?}");

@@ -122,9 +122,10 @@ fn domain_url(domain: &str) -> String {
     if domain.starts_with("http://") {
         return domain.to_owned();
     }
-    match domain.contains(':') {
-        true => format!("http://{domain}{DEFAULT_PATH}"),
-        false => format!("http://{domain}:{DEFAULT_PORT}{DEFAULT_PATH}"),
+    if domain.contains(':') {
+        format!("http://{domain}{DEFAULT_PATH}")
+    } else {
+        format!("http://{domain}:{DEFAULT_PORT}{DEFAULT_PATH}")
     }
 }
 

@@ -105,9 +105,10 @@ fn non_empty<'a>(
     topic: &str,
     what: &'static str,
 ) -> Result<&'a [RoutedQueue], Error> {
-    match queues.is_empty() {
-        true => Err(Error::NoQueue { topic: topic.to_owned(), what }),
-        false => Ok(queues),
+    if queues.is_empty() {
+        Err(Error::NoQueue { topic: topic.to_owned(), what })
+    } else {
+        Ok(queues)
     }
 }
 

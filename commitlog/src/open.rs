@@ -94,9 +94,10 @@ pub(crate) fn open(
     let lost = found.tail.end < before.synced;
     let retained = RetainedTail {
         tail: found.tail,
-        synced: match same_boot(&before, identity) {
-            true => before.synced.min(found.tail.end),
-            false => found.tail.end,
+        synced: if same_boot(&before, identity) {
+            before.synced.min(found.tail.end)
+        } else {
+            found.tail.end
         },
         reach: match (lost, before.clean) {
             // Frames past the end were once valid, and a later recovery must not find them.

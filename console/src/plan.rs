@@ -140,9 +140,10 @@ impl Step {
             }
             Self::Purge(request) => {
                 let purged = api.call(request).await?;
-                let result = match purged.has_more {
-                    false => "Messages deleted: {0}.",
-                    true => "Messages deleted: {0}. There are more; repeat the purge.",
+                let result = if purged.has_more {
+                    "Messages deleted: {0}. There are more; repeat the purge."
+                } else {
+                    "Messages deleted: {0}."
                 };
                 text(result, &[&purged.messages]).to_string()
             }
@@ -169,11 +170,10 @@ impl Step {
                 let broker = request.broker_name.clone();
                 let chosen = request.offsets.len() as u64;
                 let count = api.call(request).await?.count;
-                let result = match count == chosen {
-                    true => "Dead letters resent on {0}: {1}.",
-                    false => {
-                        "Dead letters resent on {0}: {1} of {2}. The others were resent before, have expired, or their topic was deleted."
-                    }
+                let result = if count == chosen {
+                    "Dead letters resent on {0}: {1}."
+                } else {
+                    "Dead letters resent on {0}: {1} of {2}. The others were resent before, have expired, or their topic was deleted."
                 };
                 text(result, &[&broker, &count, &chosen]).to_string()
             }

@@ -170,11 +170,11 @@ impl fmt::Display for Backup {
                 format!("{} to {}", format_time(*range.start()), format_time(*range.end()))
             })
             .collect();
-        match ranges.is_empty() {
-            true if self.is_unreadable => write!(f, "{} (unreadable)", self.id),
-            true => write!(f, "{} (no restore point)", self.id),
-            false => write!(f, "{} ({})", self.id, ranges.join(", ")),
+        if ranges.is_empty() {
+            let reason = if self.is_unreadable { "unreadable" } else { "no restore point" };
+            return write!(f, "{} ({reason})", self.id);
         }
+        write!(f, "{} ({})", self.id, ranges.join(", "))
     }
 }
 

@@ -108,9 +108,10 @@ pub(super) fn retain(dir: &Path, keep: impl Fn(&str) -> bool) -> Result<u64, Err
         fs::create_dir_all(dir)?;
         fs::read_dir(dir)?.try_fold(0, |kept, entry| {
             let entry = entry?;
-            match keep(&entry.file_name().to_string_lossy()) {
-                true => Ok(kept + entry.metadata()?.blocks() * 512),
-                false => fs::remove_file(entry.path()).map(|()| kept),
+            if keep(&entry.file_name().to_string_lossy()) {
+                Ok(kept + entry.metadata()?.blocks() * 512)
+            } else {
+                fs::remove_file(entry.path()).map(|()| kept)
             }
         })
     };

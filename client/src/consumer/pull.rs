@@ -288,13 +288,12 @@ impl PullConsumer {
     /// # Errors
     /// The queue is not assigned to this consumer.
     pub fn seek(&self, queue: &MessageQueue, offset: i64) -> Result<(), Error> {
-        match self.0.reader.positions().seek(queue, Some(offset)) {
-            true => {
-                self.0.changed.notify_waiters();
-                Ok(())
-            }
-            false => Err(Error::NoQueue { topic: queue.to_string(), what: "assigned" }),
+        let mut positions = self.0.reader.positions();
+        if !positions.seek(queue, Some(offset)) {
+            return Err(Error::NoQueue { topic: queue.to_string(), what: "assigned" });
         }
+        self.0.changed.notify_waiters();
+        Ok(())
     }
 
     /// Moves the read position of a queue to its start, its end or a time. Returns the new offset.

@@ -39,10 +39,8 @@ impl Outgoing {
         context: EncodeContext<'_>,
         now: Timestamp,
     ) -> Result<Self, Error> {
-        let kind = match context.transactional {
-            true => v2::MessageType::Transaction,
-            false => message.kind(),
-        };
+        let kind =
+            if context.transactional { v2::MessageType::Transaction } else { message.kind() };
         let (body, encoding) = encode_body(message.body, context.compress_from);
         let deliver = message.deliver.map(|deliver| match deliver {
             Deliver::At(time) => time,

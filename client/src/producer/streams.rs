@@ -255,9 +255,10 @@ async fn write(mut submitted: mpsc::Receiver<SendOne>, outgoing: mpsc::Sender<Se
         while left.is_none() && sends.len() < MAX_BATCH {
             let Ok(one) = submitted.try_recv() else { break };
             bytes += size(&one);
-            match bytes <= MAX_BATCH_BYTES {
-                true => sends.push(one),
-                false => left = Some(one),
+            if bytes <= MAX_BATCH_BYTES {
+                sends.push(one);
+            } else {
+                left = Some(one);
             }
         }
         if outgoing.send(Sends { sends }).await.is_err() {

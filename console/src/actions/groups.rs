@@ -31,11 +31,10 @@ fn steps(backoff_ms: &[u64]) -> String {
 }
 
 pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
-    let config = match ctx.params.has("edit") {
-        true => find(ctx)
-            .await?
-            .ok_or_else(|| Problem::invalid(tr("there is no such consumer group")))?,
-        false => GroupConfig { max_attempts: DEFAULT_ATTEMPTS, ..GroupConfig::default() },
+    let config = if ctx.params.has("edit") {
+        find(ctx).await?.ok_or_else(|| Problem::invalid(tr("there is no such consumer group")))?
+    } else {
+        GroupConfig { max_attempts: DEFAULT_ATTEMPTS, ..GroupConfig::default() }
     };
     let form = &mut ctx.params;
     form.set("max_attempts", config.max_attempts);

@@ -109,10 +109,8 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     let mut request = AlterSpecRequest::default();
     request.topic = Some(change);
     request.create_only = create_only;
-    let order_warning = match create_only {
-        true => String::new(),
-        false => order_warning(&ctx.api, request.clone()).await,
-    };
+    let order_warning =
+        if create_only { String::new() } else { order_warning(&ctx.api, request.clone()).await };
     let plan = Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
         .leading_to(page)
         .detail("Broker groups", brokers)
@@ -124,9 +122,10 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
             if ms == 0 { tr("broker default").into() } else { format::retention(ms) },
         )
         .detail("Size limit", if bytes == 0 { tr("none").into() } else { format::bytes(bytes) });
-    let plan = match order_warning.is_empty() {
-        true => plan,
-        false => plan.warning("This change can reorder messages.").detail("Order", order_warning),
+    let plan = if order_warning.is_empty() {
+        plan
+    } else {
+        plan.warning("This change can reorder messages.").detail("Order", order_warning)
     };
     if create_only || !sets_retention {
         return Ok(plan);

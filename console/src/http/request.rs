@@ -120,15 +120,16 @@ impl RequestContext {
             let key = |index: &usize| row(*index).get_attr(attribute).unwrap_or_default();
             // Rows without a value come last.
             let lacks = |key: &Value| key.is_none() || key.is_undefined();
-            match by.starts_with('-') {
-                true => rows.sort_by_cached_key(|index| {
+            if by.starts_with('-') {
+                rows.sort_by_cached_key(|index| {
                     let key = key(index);
                     (lacks(&key), Reverse(key))
-                }),
-                false => rows.sort_by_cached_key(|index| {
+                });
+            } else {
+                rows.sort_by_cached_key(|index| {
                     let key = key(index);
                     (lacks(&key), key)
-                }),
+                });
             }
         }
         let size = usize::from(PAGE_ROWS);

@@ -124,9 +124,12 @@ pub(crate) fn html(pattern: &str, arguments: &[Value]) -> Value {
         };
         pattern = parts.map(enclose).collect();
     }
-    let escaped = arguments.iter().map(|argument| match argument.is_safe() {
-        true => argument.to_string(),
-        false => HtmlEscape(&argument.to_string()).to_string(),
+    let escaped = arguments.iter().map(|argument| {
+        if argument.is_safe() {
+            argument.to_string()
+        } else {
+            HtmlEscape(&argument.to_string()).to_string()
+        }
     });
     Value::from_safe_string(fill(&pattern, &escaped.collect::<Vec<_>>()))
 }

@@ -4,9 +4,8 @@ use super::*;
 
 fn sources(directory: &Path) -> Vec<String> {
     let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    let read = |path: std::path::PathBuf| match path.is_dir() {
-        true => sources(&path),
-        false => vec![fs::read_to_string(path).unwrap()],
+    let read = |path: std::path::PathBuf| {
+        if path.is_dir() { sources(&path) } else { vec![fs::read_to_string(path).unwrap()] }
     };
     paths
         .filter(|path| !path.ends_with("locale") && !path.ends_with("config.rs"))

@@ -273,15 +273,16 @@ fn certificates(replicas: &[Named<'_>], own: Option<Timestamp>) -> Check {
     for (time, names) in
         servers.into_iter().take_while(|expiry| expiry.0 < now + CERTIFICATE_WARNING_MS)
     {
-        let (level, finding) = match time <= now {
-            true => (
+        let (level, finding) = if time <= now {
+            (
                 Level::Critical,
                 "**The certificate or CA of {0} expired at {1}.** Clients and nodes that verify it cannot connect.",
-            ),
-            false => (
+            )
+        } else {
+            (
                 Level::Warning,
                 "**The certificate or CA of {0} expires at {1}.** Replace the file; no restart is needed.",
-            ),
+            )
         };
         check.report(level, finding, &[&Vec::from_iter(names).join(", "), &format::time(time)]);
     }

@@ -52,9 +52,10 @@ impl Group {
             api.call(request).await.unwrap_or_default()
         };
         let replicas = join_all(status.members.iter().map(|node| async {
-            let stats = match permitted && !node.client_address.is_empty() {
-                true => Some(api.broker_stats(&node.client_address).await),
-                false => None,
+            let stats = if permitted && !node.client_address.is_empty() {
+                Some(api.broker_stats(&node.client_address).await)
+            } else {
+                None
             };
             let reported_down = status.down_node_ids.contains(&node.node_id);
             Replica { node: node.clone(), stats, reported_down }

@@ -9,9 +9,11 @@ use crate::locale::{text, tr};
 pub(super) fn check(groups: &[ReplicaComparison]) -> Check {
     let all_known =
         groups.iter().flat_map(|group| &group.replicas).all(|replica| replica.problem.is_empty());
-    let summary = match groups.iter().any(|group| !group.differences.is_empty()) {
-        true => Some(tr("different")),
-        false => (all_known && !groups.is_empty()).then(|| tr("equal")),
+    let any_differ = groups.iter().any(|group| !group.differences.is_empty());
+    let summary = if any_differ {
+        Some(tr("different"))
+    } else {
+        (all_known && !groups.is_empty()).then(|| tr("equal"))
     };
     let mut check = Check::new("Builds and settings", summary, UNKNOWN);
     for group in groups {

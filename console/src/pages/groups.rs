@@ -122,10 +122,8 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         now.lag = totals.lag;
         lags.push(now);
     }
-    let dead_letters = match totals.as_ref().is_some_and(|totals| totals.dead_letters > 0) {
-        true => latest_dead_letters(api, &name).await,
-        false => None,
-    };
+    let has_dead_letters = totals.as_ref().is_some_and(|totals| totals.dead_letters > 0);
+    let dead_letters = if has_dead_letters { latest_dead_letters(api, &name).await } else { None };
     let members = connected.connections;
     let findings = stuck::findings(api, &queues, &in_flight.messages).await;
     let queues = ctx.table("queues", queues, |queue: &QueueProgress| {

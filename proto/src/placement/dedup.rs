@@ -140,11 +140,13 @@ pub struct Identity<'a> {
 impl Identity<'_> {
     /// The hash that chooses the message's broker group; `None` if its producer does.
     pub fn placed_by(&self, settings: &Deduplication, is_classic: bool) -> Option<u64> {
-        match is_classic {
-            true if settings.keeps_queue => None,
-            false if self.message_group != 0 => Some(self.message_group),
-            true | false => u64::try_from(self.coarse_key >> u64::BITS).ok(),
+        if is_classic && settings.keeps_queue {
+            return None;
         }
+        if !is_classic && self.message_group != 0 {
+            return Some(self.message_group);
+        }
+        u64::try_from(self.coarse_key >> u64::BITS).ok()
     }
 }
 

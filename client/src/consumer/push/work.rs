@@ -57,10 +57,7 @@ pub(super) fn dispatch(
 /// Calls the listener once a permit is free; `None` if the consumer stopped first.
 async fn call(shared: &Shared, message: &MessageView) -> Option<ConsumeResult> {
     let _permit = shared.listener_permits.acquire().await.ok()?;
-    match shared.is_stopping() {
-        true => None,
-        false => Some(listen(shared, message).await),
-    }
+    if shared.is_stopping() { None } else { Some(listen(shared, message).await) }
 }
 
 async fn listen(shared: &Shared, message: &MessageView) -> ConsumeResult {

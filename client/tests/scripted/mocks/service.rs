@@ -325,9 +325,10 @@ impl MessagingMock for Service {
                             let offset = entry.receipt_handle.split(':').next();
                             let offset = offset.and_then(|offset| offset.parse::<i64>().ok());
                             let known = state.stored.iter().find(|s| Some(s.offset) == offset);
-                            match known.is_some_and(|stored| stored.done) {
-                                true => Code::Ok,
-                                false => Code::InvalidReceiptHandle,
+                            if known.is_some_and(|stored| stored.done) {
+                                Code::Ok
+                            } else {
+                                Code::InvalidReceiptHandle
                             }
                         }
                     };

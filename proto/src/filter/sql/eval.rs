@@ -122,9 +122,10 @@ fn between<'a>(
     high: impl FnOnce() -> EvalResult<'a>,
     not: bool,
 ) -> EvalResult<'a> {
-    let (first, second) = match not {
-        false => (Comparison::GreaterOrEqual, Comparison::LessOrEqual),
-        true => (Comparison::Less, Comparison::Greater),
+    let (first, second) = if not {
+        (Comparison::Less, Comparison::Greater)
+    } else {
+        (Comparison::GreaterOrEqual, Comparison::LessOrEqual)
     };
     let decisive = Value::Bool(not);
     let low = compare(first, value, low()?)?;

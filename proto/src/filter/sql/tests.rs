@@ -382,11 +382,10 @@ mod naive {
                 let value = found(&parts[0]);
                 let low = found(&parts[1]);
                 let high = || found(&parts[2]);
-                match not {
-                    false => {
-                        both(ordered(&value, &low, &[0, 1]), || ordered(&value, &high(), &[-1, 0]))
-                    }
-                    true => either(ordered(&value, &low, &[-1]), || ordered(&value, &high(), &[1])),
+                if not {
+                    either(ordered(&value, &low, &[-1]), || ordered(&value, &high(), &[1]))
+                } else {
+                    both(ordered(&value, &low, &[0, 1]), || ordered(&value, &high(), &[-1, 0]))
                 }
             }
             Node::In { property, list, not } => match look_up(property) {
