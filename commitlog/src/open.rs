@@ -59,6 +59,7 @@ pub(crate) struct Opened {
     pub(crate) recovered: Recovered,
 }
 
+/// Recovers the log in a directory, or creates one.
 pub(crate) fn open(
     config: &Config,
     disk: &Arc<dyn Disk>,
@@ -70,13 +71,20 @@ pub(crate) fn open(
         // process may acknowledge entries in that file.
         disk.sync_dir().map_err(|e| Error::io("sync", ".", e))?;
     }
+
+    // 1. Check that the log is this node's before any of it is removed.
     let bases = segment_bases(&names);
     let has_hard_state = names.iter().any(|name| name == FILE);
     let mut hard = hard_state(&**disk, has_hard_state, bases.is_empty(), identity)?;
     check_identity(hard.state(), identity)?;
+
+    // 2. Complete a replacement or truncation that a crash interrupted. Until then the segments
+    // need not form one log.
     finish_replacement(&**disk, &mut hard)?;
     let names = disk.list().map_err(|e| Error::io("list", ".", e))?;
     let bases = finish_truncation(&**disk, segment_bases(&names), &mut hard)?;
+
+    // 3. Find the end of the valid frames.
     let before = check_identity(hard.state(), identity)?;
     let files = segment_headers(config, &**disk, &bases, &before)?;
     let clean = before.clean || same_boot(&before, identity);
@@ -92,20 +100,21 @@ pub(crate) fn open(
     };
     let found = find_end(disk, &files, context)?;
     let lost = found.tail.end < before.synced;
-    let retained = RetainedTail {
-        tail: found.tail,
-        synced: if same_boot(&before, identity) {
-            before.synced.min(found.tail.end)
-        } else {
-            found.tail.end
-        },
-        reach: match (lost, before.clean) {
-            // Frames past the end were once valid, and a later recovery must not find them.
-            (true, _) => config.segment_size,
-            (false, true) => 0,
-            (false, false) => unsynced_bound,
-        },
+
+    // 4. Cut the torn tail, and make the rest durable.
+    let cached_from = if same_boot(&before, identity) {
+        before.synced.min(found.tail.end)
+    } else {
+        // After a reboot, the scan has read every byte from the disk.
+        found.tail.end
     };
+    let reach = match (lost, before.clean) {
+        // Frames past the end were once valid, and a later recovery must not find them.
+        (true, _) => config.segment_size,
+        (false, true) => 0,
+        (false, false) => unsynced_bound,
+    };
+    let retained = RetainedTail { tail: found.tail, synced: cached_from, reach };
     let (active, cut) = repair_tail(&**disk, files.last(), &retained)?;
     let recovered = Recovered {
         last: found.tail.last.max(before.purged),
@@ -116,10 +125,14 @@ pub(crate) fn open(
         checked_bytes: found.checked_bytes,
         lost: lost.then(|| before.synced - found.tail.end),
     };
+
+    // 5. Move the synced mark to the end, which step 4 has made durable. The log counts as not
+    // closed from here on, so that the next start looks for a torn tail.
     let synced = found.tail.end;
     let boot_id = identity.boot_id;
     let unsynced_bound = config.unsynced_bound();
     hard.save(HardState { boot_id, clean: false, synced, unsynced_bound, ..before })?;
+
     let spares = Spares::start(disk.clone(), config)?;
     let inner = inner_at(found.tail, &before, found.segments, spares, config.tail_cache_bytes);
     inner.assert_marks();
@@ -177,11 +190,16 @@ fn finish_truncation(
 ) -> Result<Vec<LogOffset>, Error> {
     let before = hard.state();
     let Some(PendingTruncation { at, dirty_end }) = before.truncation else { return Ok(bases) };
+
+    // 1. Remove the newest segment first, so that another crash leaves no gap.
     while let Some(base) = bases.pop_if(|base| *base >= at) {
         let name = segment_name(base);
         disk.remove(&name).map_err(|e| Error::io("remove", &name, e))?;
         disk.sync_dir().map_err(|e| Error::io("sync the directory of", &name, e))?;
     }
+
+    // 2. Zero the truncated frames of the last segment, or the scan would take them for entries.
+    // `dirty_end` may lie in a segment that step 1 removed.
     if let Some(&base) = bases.last() {
         let name = segment_name(base);
         let io = |action| {
@@ -194,6 +212,8 @@ fn finish_truncation(
         write_zeros(&*file, at - base, dirty).map_err(io("clear"))?;
         file.sync_data().map_err(io("sync"))?;
     }
+
+    // 3. Clear the record last. After a crash before this, the next start repeats both steps.
     let synced = before.synced.min(at);
     hard.save(HardState { truncation: None, synced, ..before })?;
     Ok(bases)
@@ -302,25 +322,44 @@ fn repair_tail(
     let base = header.base;
     let file = open_segment(disk, base)?;
     let io = |action| move |source| Error::io(action, &segment_name(base), source);
+
+    // 1. Zero the torn write, so that none of it is left behind the entries that follow.
     let until = (base + header.segment_size).min(tail.end + reach);
+    let cut = clear_torn_tail(&*file, base, tail.end, until)?;
+
+    // 2. Write the unsynced bytes again, so that the sync covers them. After it, the entire tail
+    // counts as synced.
+    rewrite(&*file, base, synced, tail.end).map_err(io("write"))?;
+    file.sync_data().map_err(io("sync"))?;
+
+    let active = Active { base, file, recycled: true };
+    Ok((Some(active), cut))
+}
+
+/// Zeroes the bytes between the log's `end` and `until`. Returns `None` if all were zero already.
+fn clear_torn_tail(
+    file: &dyn DiskFile,
+    base: LogOffset,
+    end: LogOffset,
+    until: LogOffset,
+) -> Result<Option<TornTail>, Error> {
+    let io = |action| move |source| Error::io(action, &segment_name(base), source);
     let mut cut = None;
-    let mut at = tail.end;
+    let mut at = end;
+    // A chunk of zeros does not end the search: a machine crash may leave any part of a write.
     while at < until {
         let len = CLEAR_CHUNK.min(until - at);
         let mut buf = vec![0; size(len)];
         file.read_at(&mut buf, at - base).map_err(io("read"))?;
-        if let Some(dirty) = buf.iter().rposition(|&byte| byte != 0) {
-            let dirty = dirty as u64 + 1;
-            write_zeros(&*file, at - base, dirty).map_err(io("clear"))?;
-            cut = Some(TornTail { at: tail.end, bytes: at + dirty - tail.end });
+
+        if let Some(last_dirty) = buf.iter().rposition(|&byte| byte != 0) {
+            let dirty_len = last_dirty as u64 + 1;
+            write_zeros(file, at - base, dirty_len).map_err(io("clear"))?;
+            cut = Some(TornTail { at: end, bytes: at + dirty_len - end });
         }
         at = at + len;
     }
-    rewrite(&*file, base, synced, tail.end).map_err(io("write"))?;
-    // After this sync, the entire tail counts as synced.
-    file.sync_data().map_err(io("sync"))?;
-    let active = Active { base, file, recycled: true };
-    Ok((Some(active), cut))
+    Ok(cut)
 }
 
 /// Rewrites the bytes between `from` and `to`. After a failed sync, the page cache may hold data

@@ -36,16 +36,30 @@ impl Writer {
         if before == tail { Ok(()) } else { self.truncate_at(before) }
     }
 
+    /// Makes `tail` the end of the log. Durable on return.
     fn truncate_at(&mut self, tail: Tail) -> Result<(), Error> {
+        // 1. Record the truncation before any file changes, so that the next start completes it
+        // after a crash. The synced mark moves back with it, because recovery takes a log that
+        // ends below the mark to have lost data.
         let dirty_end = self.shared.inner().written;
         let current = self.current_hard_state();
         let synced = current.synced.min(tail.end);
         let truncation = Some(PendingTruncation { at: tail.end, dirty_end });
         self.hard.save(HardState { synced, truncation, ..current })?;
+
+        // 2. Hide the entries from readers before their bytes change.
         let detached = self.detach_after(tail);
+
+        // 3. Remove the later segments, and zero the rest of the last one. The truncated frames
+        // have valid checksums, so recovery would otherwise take them for entries.
         self.remove_segments(&detached)?;
         self.zero_after(tail, dirty_end)?;
+
+        // 4. Clear the record before anything is appended, or the next start would truncate the
+        // new entries too.
         self.hard.save(HardState { truncation: None, ..self.hard.state() })?;
+
+        // Step 3 synced the last segment, so the whole remaining log is durable.
         let mut inner = self.shared.inner();
         inner.synced = tail.end;
         inner.assert_marks();

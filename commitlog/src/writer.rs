@@ -404,15 +404,21 @@ impl Writer {
         Ok(())
     }
 
+    /// Moves the purge point forward to `upto`. No file is removed.
     fn purge(&mut self, upto: LogId) -> Result<(), Error> {
+        // The purge point is durable before it allows a segment to be removed: recovery refuses a
+        // log that lacks entries after the stored one.
         let state = self.current_hard_state();
         let purged = state.purged.max(Some(upto));
         self.hard.save(HardState { purged, ..state })?;
+
         let mut inner = self.shared.inner();
         inner.purged = purged;
-        if inner.last.map(|id| id.index) < Some(upto.index) {
+
+        let is_past_end = inner.last.map(|id| id.index) < Some(upto.index);
+        if is_past_end {
+            // The next entry follows `upto`, so it does not continue the cached ones.
             inner.last = Some(upto);
-            // The next entry does not continue the cached ones.
             inner.cache.truncate(LogOffset(0));
         }
         inner.assert_marks();
@@ -433,8 +439,10 @@ impl Writer {
         self.shared.disk.sync_dir().map_err(|e| Error::io("sync the directory of", &name, e))
     }
 
+    /// Removes or recycles segments, oldest first. Each removal is durable before the next begins,
+    /// so a crash leaves no gap between the remaining segments.
     fn remove(&mut self, below: LogOffset) -> Result<(), Error> {
-        while let Some((base, recycle)) = self.removable(below) {
+        while let Some((base, recycle)) = self.detach_oldest(below) {
             if recycle {
                 self.shared.inner().spares.recycle(base)?;
                 let disk = &self.shared.disk;
@@ -450,24 +458,35 @@ impl Writer {
 
     /// Detaches the oldest segment if it is no longer needed. Returns its base, and whether its
     /// file can be recycled.
-    fn removable(&self, below: LogOffset) -> Option<(LogOffset, bool)> {
+    fn detach_oldest(&self, below: LogOffset) -> Option<(LogOffset, bool)> {
         let mut inner = self.shared.inner();
         let purged = inner.purged?.index;
         let below = inner.pins.bound(below);
-        let mut oldest = inner.segments.values();
-        let first = oldest.next()?;
-        let second = oldest.next()?;
-        if first.limit() > below || second.header.first_index > purged.next() {
+
+        // 1. The last segment always stays, because the next entry is placed after its end.
+        let mut segments = inner.segments.values();
+        let oldest = segments.next()?;
+        let successor = segments.next()?;
+
+        // 2. A segment stays while the caller or a pin needs its bytes, or Raft needs an entry.
+        let has_needed_bytes = oldest.limit() > below;
+        if has_needed_bytes || successor.header.first_index > purged.next() {
             return None;
         }
-        let base = first.base();
+
+        // 3. Hide it from readers before its file changes. Reads in progress see the new
+        // generation and retry.
+        let base = oldest.base();
         inner.generation += 1;
         let segment = inner.segments.remove(&base.0)?;
-        let wanted = u64::from(self.shared.config.spare_segments);
-        let unread = Arc::strong_count(&segment) == 1 && segment.is_unmapped();
+
+        // 4. A recycled file is overwritten, so no reader may still hold the segment or bytes of
+        // its map. That is only known of a file that this instance created.
+        let wanted_spares = u64::from(self.shared.config.spare_segments);
+        let is_unread = Arc::strong_count(&segment) == 1 && segment.is_unmapped();
         let recycle = segment.created_here
-            && unread
-            && inner.spares.ready() < wanted + inner.pending_segments;
+            && is_unread
+            && inner.spares.ready() < wanted_spares + inner.pending_segments;
         Some((base, recycle))
     }
 }

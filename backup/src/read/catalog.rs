@@ -115,6 +115,8 @@ impl Backup {
     /// A broker group still writes to it, another backup needs it, or the store fails.
     pub async fn delete(self) -> Result<(), Error> {
         let id = self.id();
+
+        // 1. Refuse while a broker group or another backup uses the objects.
         if self.is_live().await? {
             return Err(Error::Refused(format!("a broker group still writes to backup {id}")));
         }
@@ -131,8 +133,13 @@ impl Backup {
             .iter()
             .filter(|other| other.id != id && self.head.end.time < other.head.end.time);
         later.try_for_each(Backup::require_readable)?;
+
+        // 2. Empty the head first, so that an interrupted deletion offers no restore point whose
+        // objects are gone.
         let emptied = Head { generations: Vec::new(), bases: Vec::new(), ..self.head };
         self.store.put_message(HEAD, HEAD_KIND, &emptied).await?;
+
+        // 3. Delete the head last, so that the backup is listed until nothing else is left.
         for dir in [MANIFESTS, STATE, LOG] {
             self.store.delete_where(dir, |_| true).await?;
         }
