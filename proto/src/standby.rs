@@ -6,17 +6,17 @@ use crate::standby_rpc::Standing;
 pub const LEVEL: u32 = 9;
 
 /// A failover moves a broker group to a higher multiple of this many terms. At one election a
-/// second, an epoch lasts 31 years.
-const TERMS_PER_EPOCH: u64 = 1_000_000_000;
+/// second, a failover epoch lasts 31 years.
+const TERMS_PER_FAILOVER_EPOCH: u64 = 1_000_000_000;
 
-/// The epoch of a Raft term. Each failover begins a higher one.
+/// The failover epoch of a Raft term. Each failover begins a higher one.
 pub const fn epoch_of(term: u64) -> u64 {
-    term / TERMS_PER_EPOCH
+    term / TERMS_PER_FAILOVER_EPOCH
 }
 
-/// The lowest term of an epoch.
+/// The lowest term of a failover epoch.
 pub const fn first_term(epoch: u64) -> u64 {
-    epoch * TERMS_PER_EPOCH
+    epoch * TERMS_PER_FAILOVER_EPOCH
 }
 
 /// The word for a standing in output and in JSON.

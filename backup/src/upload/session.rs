@@ -99,7 +99,7 @@ pub(super) struct Tail {
     /// The log offset at which it continues.
     pub(super) position: u64,
     pub(super) end: End,
-    /// The last round left applied entries for the next.
+    /// The last batch left applied entries for the next.
     pub(super) is_behind: bool,
 }
 

@@ -20,17 +20,18 @@ use crate::{
 
 /// Chunks read and uploaded at once. This bounds the tail's memory.
 const PARALLEL_CHUNKS: u64 = 4;
-/// A round takes as many bytes as the link carries in this time, so that a slow one stores its
+/// A batch takes as many bytes as the link carries in this time, so that a slow one stores its
 /// progress often.
-const ROUND_TIME: Duration = Duration::from_secs(8);
-/// The bytes of the first round, and of one after a failure.
+const BATCH_TIME: Duration = Duration::from_secs(8);
+/// The bytes of the first batch, and of one after a failure.
 const MIN_WINDOW: u64 = 256 << 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// An entry is stamped at most this long before it is in the log.
 const STAMP_MARGIN: Duration = Duration::from_millis(100);
 
+/// Where the upload stands after one batch of chunks.
 #[derive(PartialEq)]
-enum Round {
+enum UploadOutcome {
     CaughtUp,
     Behind,
     Purged,
@@ -43,20 +44,20 @@ impl Session<'_> {
         let window = AtomicU64::new(MIN_WINDOW);
         loop {
             let began = Instant::now();
-            match self.status.retry(Task::Tail, || self.upload_round(&window)).await {
-                Round::Purged => return,
-                Round::Behind => continue,
-                Round::CaughtUp if is_flush => self.status.flushed.notify_waiters(),
-                Round::CaughtUp => {}
+            match self.status.retry(Task::Tail, || self.upload_batch(&window)).await {
+                UploadOutcome::Purged => return,
+                UploadOutcome::Behind => continue,
+                UploadOutcome::CaughtUp if is_flush => self.status.flushed.notify_waiters(),
+                UploadOutcome::CaughtUp => {}
             }
             is_flush = tokio::select! {
-                () = self.next_round(began) => false,
+                () = self.wait_for_next_batch(began) => false,
                 () = self.status.flush_requested.notified() => true,
             };
         }
     }
 
-    async fn next_round(&self, last: Instant) {
+    async fn wait_for_next_batch(&self, last: Instant) {
         let position = self.tail.borrow().position;
         let size = self.leader.segment_size();
         // A sealed segment does not wait, because deleting a topic may purge it at once.
@@ -70,7 +71,7 @@ impl Session<'_> {
         }
     }
 
-    async fn upload_round(&self, window: &AtomicU64) -> Result<Round, Error> {
+    async fn upload_batch(&self, window: &AtomicU64) -> Result<UploadOutcome, Error> {
         let now = self.leader.now();
         let log_end = self.leader.span().end;
         let Tail { mut position, mut end, .. } = *self.tail.borrow();
@@ -84,7 +85,7 @@ impl Session<'_> {
             let Some((data, last)) =
                 self.leader.read_chunk(position..target, max_bytes / chunks).await?
             else {
-                return Ok(Round::Purged);
+                return Ok(UploadOutcome::Purged);
             };
             if data.is_empty() {
                 // The followers committed it before this node wrote it.
@@ -101,10 +102,10 @@ impl Session<'_> {
         try_join_all(uploads).await?;
         let bytes = position - start;
         let took = millis(began.elapsed());
-        // The time of a small upload is its latency, so only a slow round shrinks the window.
-        let floor = if took > millis(ROUND_TIME) { MIN_WINDOW } else { max_bytes };
+        // The time of a small upload is its latency, so only a slow batch shrinks the window.
+        let floor = if took > millis(BATCH_TIME) { MIN_WINDOW } else { max_bytes };
         let next_window =
-            (bytes * millis(ROUND_TIME) / took.max(1)).clamp(floor, PARALLEL_CHUNKS * PART_BYTES);
+            (bytes * millis(BATCH_TIME) / took.max(1)).clamp(floor, PARALLEL_CHUNKS * PART_BYTES);
         // The next entry may have the same stamp as the last.
         end.time = end.time.max(end.entry.stamp.saturating_sub(1));
         if position >= log_end {
@@ -118,6 +119,6 @@ impl Session<'_> {
             self.update_head(|_| {}).await?;
         }
         window.store(next_window, Relaxed);
-        Ok(if is_behind { Round::Behind } else { Round::CaughtUp })
+        Ok(if is_behind { UploadOutcome::Behind } else { UploadOutcome::CaughtUp })
     }
 }

@@ -150,11 +150,11 @@ impl Positions {
 
     /// The offsets that were delivered but not committed.
     pub(super) fn uncommitted(&self) -> Vec<(RoutedQueue, i64)> {
-        let news = |state: &QueueState| {
+        let uncommitted_offset = |state: &QueueState| {
             let delivered = state.delivered?;
             (state.committed != Some(delivered)).then(|| (state.routed.clone(), delivered))
         };
-        self.queues.values().filter_map(news).collect()
+        self.queues.values().filter_map(uncommitted_offset).collect()
     }
 
     pub(super) fn committed(&mut self, queue: &MessageQueue, offset: i64) {

@@ -1,4 +1,6 @@
 //! The placements of a topic as one broker group remembers them.
+//!
+//! Each is a placement epoch, an `Epoch`. The failover epoch of a standby region is unrelated.
 
 use super::ranges::NO_OWNER;
 use crate::{
@@ -7,7 +9,8 @@ use crate::{
     placement_rpc::{Epoch, PlacementHistory},
 };
 
-/// The placements that a broker group remembers of a topic. Order is not kept across older ones.
+/// The number of placement epochs that a broker group remembers of a topic. Order is not kept
+/// across older ones.
 pub const MAX_EPOCHS: usize = 256;
 
 /// Why a message may have to wait for messages in other queues.
