@@ -79,9 +79,9 @@ pub(super) fn to_value(checks: &[Check]) -> Value {
     let findings = findings.iter().map(|(level, text, link)| {
         context! { tone => level.class(), text => text.to_html(), link => *link }
     });
-    let checks = checks
-        .iter()
-        .map(|check| context! { name => check.name, summary => &check.summary, tone => check.level.class() });
+    let checks = checks.iter().map(|check| {
+        context! { name => check.name, summary => &check.summary, tone => check.level.class() }
+    });
     context! { findings => findings.collect::<Value>(), checks => checks.collect::<Value>() }
 }
 

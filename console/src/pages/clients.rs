@@ -74,7 +74,8 @@ pub(super) fn row(client: &Connection, quotas: &Quotas) -> Value {
         kind => kind_name(kind),
         protocol => if classic_version.is_some() { "remoting" } else { "gRPC" },
         language => &client.language,
-        version => classic_version.map_or_else(|| client.version.clone(), |number| version(&client.language, number)),
+        version => classic_version
+            .map_or_else(|| client.version.clone(), |number| version(&client.language, number)),
         address => &client.address,
         group => &client.group,
         quota => quotas.limits(LimitedKind::Client, &client.client_id),

@@ -185,9 +185,12 @@ async fn latest_dead_letters(api: &Api, group: &str) -> Option<Value> {
     request.topic = topic.clone();
     request.max = LATEST_DEAD_LETTERS;
     let letters = api.read(request).await.messages;
-    Some(
-        context! { rows => letters.iter().map(|letter| message::browsed_row(&topic, letter)).collect::<Value>() },
-    )
+    Some(context! {
+        rows => letters
+            .iter()
+            .map(|letter| message::browsed_row(&topic, letter))
+            .collect::<Value>(),
+    })
 }
 
 /// Whether a queue waits for a hand-over, and how many of its messages other queues wait for.

@@ -65,7 +65,11 @@ pub(super) async fn browsed_at(
 
 pub(super) fn browsed_row(topic: &str, browsed: &BrowsedMessage) -> Value {
     let letter = browsed.dead_letter.as_ref().map(|letter| {
-        context! { origin => &letter.origin_topic, attempts => letter.attempts, resent => letter.resent }
+        context! {
+            origin => &letter.origin_topic,
+            attempts => letter.attempts,
+            resent => letter.resent,
+        }
     });
     let recipient = recipient(browsed);
     let is_copy = browsed.is_copy || recipient.is_some();

@@ -152,7 +152,8 @@ mod tests {
         ) -> Message {
             let system = v2::SystemProperties {
                 tag, keys, message_id, message_type, born_host, queue_id, message_group, lite_topic,
-                trace_context, priority, born_timestamp: born.map(|millis| Timestamp(millis).into()),
+                trace_context, priority,
+                born_timestamp: born.map(|millis| Timestamp(millis).into()),
                 ..Default::default()
             };
             let classic = classic.map(|([flag, compression, reconsume_times], properties)| {
