@@ -115,7 +115,9 @@ impl Platform for System {
 
     fn channel(&self, peer: &Endpoint) -> Channel {
         peer.connect_with_connector_lazy(service_fn(|uri: Uri| async move {
-            net::connect(uri.authority().map_or("", |it| it.as_str())).await.map(TokioIo::new)
+            net::connect(uri.authority().map_or("", |authority| authority.as_str()))
+                .await
+                .map(TokioIo::new)
         }))
     }
 

@@ -29,7 +29,7 @@ impl SnapshotFiles {
             index: manifest.last.index.0,
             membership: manifest.membership.clone(),
             state: files
-                .map(|it| File { name: it.name.clone(), len: it.len, crc: it.crc })
+                .map(|file| File { name: file.name.clone(), len: file.len, crc: file.crc })
                 .collect(),
             ..Manifest::default()
         }

@@ -175,7 +175,8 @@ impl<'a> StagedRestore<'a> {
 
 impl Drop for StagedRestore<'_> {
     fn drop(&mut self) {
-        let has_files = |name| list(&self.dir().join(name), &[]).is_ok_and(|it| !it.is_empty());
+        let has_files =
+            |name| list(&self.dir().join(name), &[]).is_ok_and(|files| !files.is_empty());
         if !(self.is_resumable && [layout::STATE, layout::LOG].into_iter().any(has_files)) {
             // The next restore removes what is left.
             let _ = Self::discard(&self.config.data_dir);

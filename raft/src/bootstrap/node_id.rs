@@ -175,7 +175,7 @@ async fn peers_with_data(config: &Config) -> Vec<HelloReply> {
         .await
         .into_iter()
         .map(|(_, reply)| reply)
-        .filter(|it| it.from.formed)
+        .filter(|reply| reply.from.formed)
         .collect()
 }
 
@@ -190,7 +190,7 @@ pub(crate) async fn ask_peers(config: &Config) -> Vec<(String, HelloReply)> {
         let reply = timeout(HELLO_TIMEOUT, hello(&link, &client.local, &client.credentials)).await;
         Some((
             addr.clone(),
-            reply.ok()?.ok().filter(|it| it.from.broker_name == config.broker_name)?,
+            reply.ok()?.ok().filter(|reply| reply.from.broker_name == config.broker_name)?,
         ))
     });
     join_all(replies).await.into_iter().flatten().collect()

@@ -68,7 +68,8 @@ impl FrameAcceptor {
         socket: fn(&mut I) -> Option<&mut TcpStream>,
     ) -> Option<Identified<Box<dyn Connection>>> {
         let first = timeout(OPENING_TIMEOUT, io.read_u8()).await.ok()?.ok()?;
-        let purpose = [Purpose::Append, Purpose::Probe].into_iter().find(|it| *it as u8 == first);
+        let purpose =
+            [Purpose::Append, Purpose::Probe].into_iter().find(|purpose| *purpose as u8 == first);
         let (Some(purpose), Some((server, core))) = (purpose, self.0) else {
             let (read, write) = tokio::io::split(io);
             let io = tokio::io::join(Cursor::new([first]).chain(read), write);

@@ -108,7 +108,7 @@ impl FailureDetector {
             .presence
             .round_trips_in_region()
             .into_iter()
-            .map(|(_, it)| it)
+            .map(|(_, round_trip)| round_trip)
             .max()
             .unwrap_or_default()
     }

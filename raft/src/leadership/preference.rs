@@ -56,7 +56,7 @@ impl PreferredLeaderMonitor {
 
     fn eligible(&self, presence: &Presence) -> Option<NodeId> {
         let mut current =
-            presence.preferred().into_iter().filter(|it| !self.transfer.is_stale(*it));
+            presence.preferred().into_iter().filter(|node| !self.transfer.is_stale(*node));
         current.find(|node| self.transfer.check_target(*node).is_ok())
     }
 }

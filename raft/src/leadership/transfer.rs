@@ -72,7 +72,7 @@ impl LeaderTransfer {
         let triggered = self.raft.trigger().transfer_leader(target.0).await;
         triggered.map_err(|_fatal| TransferError::Stopped)?;
         let taken = role.wait_for(|now| now.term > before.term && now.leader.is_some());
-        let is_wanted = |it: &NodeId| to.map_or(Some(*it) != before.leader, |to| to == *it);
+        let is_wanted = |node: &NodeId| to.map_or(Some(*node) != before.leader, |to| to == *node);
         match timeout(self.timeout, taken).await {
             Ok(Ok(now)) => now.leader.filter(is_wanted).ok_or(TransferError::NotTaken(target)),
             Ok(Err(_)) => Err(TransferError::Stopped),
@@ -97,7 +97,11 @@ impl LeaderTransfer {
 
     pub(crate) fn is_stale(&self, node: NodeId) -> bool {
         self.tracker.refresh(false);
-        self.tracker.tracks.statuses(&self.presence).get(&node).is_some_and(|it| it.is_stale)
+        self.tracker
+            .tracks
+            .statuses(&self.presence)
+            .get(&node)
+            .is_some_and(|status| status.is_stale)
     }
 
     /// Of the voters that can connect to this node and lag least: a preferred one, or the nearest.
@@ -107,14 +111,15 @@ impl LeaderTransfer {
         self.tracker.refresh(false);
         let statuses = self.tracker.tracks.statuses(&self.presence);
         let bytes = |node| {
-            let current = statuses.get(&node).filter(|it| !it.is_stale);
-            current.and_then(|it| it.lag).map_or(u64::MAX, |lag| lag.bytes)
+            let current = statuses.get(&node).filter(|status| !status.is_stale);
+            current.and_then(|status| status.lag).map_or(u64::MAX, |lag| lag.bytes)
         };
         let least = targets.iter().map(|(node, _)| bytes(*node)).min()?;
         let nearest = targets.iter().filter_map(|(node, _)| self.presence.round_trip(*node)).min();
         let rank = |&(node, lag): &(NodeId, u64)| {
             let is_behind = bytes(node) - least > LAG_TOLERANCE;
-            let is_far = self.presence.round_trip(node) > nearest.map(|it| it + TOLERANCE);
+            let is_far =
+                self.presence.round_trip(node) > nearest.map(|nearest| nearest + TOLERANCE);
             (!self.presence.is_watched_by(node), is_behind, !preferred.contains(&node), is_far, lag)
         };
         targets.into_iter().min_by_key(rank).map(|(node, _)| node)

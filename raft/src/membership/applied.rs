@@ -70,7 +70,9 @@ impl AppliedMembership {
     pub(crate) fn must_stop(&self, node: NodeId) -> bool {
         let applied = self.0.borrow();
         applied.has_removed(node)
-            && applied.promotion().is_none_or(|it| !it.removed_node_ids.contains(&node.0))
+            && applied
+                .promotion()
+                .is_none_or(|promotion| !promotion.removed_node_ids.contains(&node.0))
     }
 
     pub(crate) fn changed(&self) -> watch::Receiver<AppliedMembers> {

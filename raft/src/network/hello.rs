@@ -53,7 +53,8 @@ pub(crate) async fn hello_with_entry(
     let response = link.control().hello(request).await?;
     let stall = response.metadata().get(STALL_MS).and_then(|ms| ms.to_str().ok()?.parse().ok());
     let newly_restored = response.metadata().contains_key(NEWLY_RESTORED);
-    let entry = response.metadata().get(ENTRY).and_then(|it| Some(it.to_str().ok()?.to_owned()));
+    let entry =
+        response.metadata().get(ENTRY).and_then(|value| Some(value.to_str().ok()?.to_owned()));
     let response = response.into_inner();
     let from = response.from.ok_or_else(|| Status::internal("no introduction"))?;
     if !credentials.is_valid_token(NodeId(from.node_id), &nonce, &response.proof) {

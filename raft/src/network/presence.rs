@@ -440,7 +440,8 @@ impl Watcher {
             let sent = Instant::now();
             let responded = self.link.ping().await;
             if responded {
-                self.presence.update(self.link.node, |it| it.round_trips.record(sent.elapsed()));
+                self.presence
+                    .update(self.link.node, |peer| peer.round_trips.record(sent.elapsed()));
             }
             if !responded || self.presence.round_trip(self.link.node).is_some() {
                 sleep(PING_INTERVAL).await;

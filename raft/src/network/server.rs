@@ -212,7 +212,8 @@ impl Raft for Server {
         request: Request<rpc::HelloRequest>,
     ) -> Result<Response<rpc::HelloResponse>, Status> {
         let caller = self.credentials.authenticate(&request, Method::Hello)?;
-        let index = request.metadata().get(ENTRY).and_then(|it| it.to_str().ok()?.parse().ok());
+        let index =
+            request.metadata().get(ENTRY).and_then(|value| value.to_str().ok()?.parse().ok());
         let message = request.into_inner();
         self.introduced(caller, message.from.as_ref())?;
         let proof = self.credentials.token(&message.nonce).into();
@@ -227,7 +228,7 @@ impl Raft for Server {
         }
         if let (Some(index), Some(log)) =
             (index.map(LogIndex).min(self.local.marks().applied), self.log.get())
-            && let Some(Ok(entry)) = fingerprint(log.reader(), index).await.map(|it| it.parse())
+            && let Some(Ok(entry)) = fingerprint(log.reader(), index).await.map(|text| text.parse())
         {
             response.metadata_mut().insert(ENTRY, entry);
         }

@@ -75,7 +75,7 @@ impl Rounds {
             self.probes.clear();
             return self.voters.clear();
         };
-        let open = self.voters.iter().filter(|(_, it)| matches!(it, Voter::Connected { .. }));
+        let open = self.voters.iter().filter(|(_, voter)| matches!(voter, Voter::Connected { .. }));
         for node in open.map(|(node, _)| *node).collect::<Vec<_>>() {
             self.probe(node, term);
         }

@@ -207,7 +207,7 @@ impl LocalNode {
     /// that a failover has superseded.
     pub(crate) fn check_epoch(&self, vote: Option<&rpc::Vote>) -> Result<(), tonic::Status> {
         let own = self.log.get().and_then(|log| log.vote());
-        RegionState::check_leader_is_not_behind(vote, own.map_or(0, |it| it.leader_id().term))?;
+        RegionState::check_leader_is_not_behind(vote, own.map_or(0, |own| own.leader_id().term))?;
         self.regions.check_leader(vote, || {
             let log = self.log.get().filter(|log| log.last().is_some())?;
             Some(log.watermarks.applied_id().map_or(0, |id| id.term.0))

@@ -140,7 +140,8 @@ fn restore_standing(shared: &Shared, log: &LogView, applied: &Applied) -> Result
     supersede::load(shared).map_err(|source| Error::Io { action: "read", path, source })?;
     let regions = &shared.local.regions;
     let vote = log.vote();
-    let followed = vote.filter(|it| it.is_committed() && is_member_id(it.leader_id().voted_for));
+    let followed =
+        vote.filter(|vote| vote.is_committed() && is_member_id(vote.leader_id().voted_for));
     regions.follow(followed.map_or(0, |vote| epoch_of(vote.leader_id().term)));
     regions.follow(applied.log_id.map_or(0, |id| epoch_of(id.term.0)));
     if let Some(Ok(stored)) = applied.membership.clone().map(membership::decode) {

@@ -49,10 +49,10 @@ impl<O: Send + 'static> Group<O> {
         let near = to_quorum(members.membership(), group.leader, &peers) + TOLERANCE;
         let has_preference = shared.config.preferred_leader || !preferred.is_empty();
         peers.retain(|(node, round_trip)| {
-            let progress = group.members.iter().find(|it| it.member.node_id == *node);
+            let progress = group.members.iter().find(|progress| progress.member.node_id == *node);
             *round_trip <= near
                 && (!has_preference || preferred.contains(node))
-                && progress.is_some_and(|it| it.eta == Some(Duration::ZERO))
+                && progress.is_some_and(|progress| progress.eta == Some(Duration::ZERO))
                 && consensus.changer.transfer.check_target(*node).is_ok()
         });
         let fit = peers.into_iter().map(|(node, _)| async move {

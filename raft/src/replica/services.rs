@@ -113,12 +113,12 @@ impl Services {
         });
         tasks.spawn_on(submitter.run(), &shared.core);
         let batcher = proposals.clone();
-        tasks.spawn(distance::run(shared.clone(), raft.clone(), move |it| {
-            batcher.set_round_trip(it);
+        tasks.spawn(distance::run(shared.clone(), raft.clone(), move |round_trip| {
+            batcher.set_round_trip(round_trip);
         }));
         let batcher = proposals.clone();
-        tasks.spawn(full_quorum::run(shared.clone(), raft.clone(), move |it| {
-            batcher.set_quorum_full(it);
+        tasks.spawn(full_quorum::run(shared.clone(), raft.clone(), move |is_full| {
+            batcher.set_quorum_full(is_full);
         }));
         let rounds = Rounds::new(barrier, raft.clone(), shared.links.clone());
         tasks.spawn_on(rounds.run(), &shared.callers);

@@ -85,7 +85,7 @@ fn own_loss(shared: &Shared, end: LogEnd) -> Option<Loss> {
     match &known.backlog {
         Some(heard) if has_leader && heard.is_recent() => heard.value.backlog.loss,
         heard => {
-            let backlog = heard.as_ref().map(|it| &it.value);
+            let backlog = heard.as_ref().map(|heard| &heard.value);
             Some(estimate(backlog, known.tally.latest(), end, shared.clock.wall()))
         }
     }
@@ -113,7 +113,10 @@ pub(super) fn own_view(shared: &Shared) -> View {
     // NameServers take the two as a pair.
     let role = *shared.role.borrow();
     view.term = role.term.0;
-    view.leader_id = role.leader.filter(|it| is_confirmed_leader(shared, *it)).map_or(0, |it| it.0);
+    view.leader_id = role
+        .leader
+        .filter(|leader| is_confirmed_leader(shared, *leader))
+        .map_or(0, |leader| leader.0);
     for member in members::all(shared) {
         match position.standbys.contains(&member.node_id) {
             true => view.standbys.push(to_wire(member)),
@@ -213,7 +216,8 @@ pub(super) fn status(shared: &Shared) -> GetStatusResponse {
     status.standbys = view.standbys.iter().map(describe).collect();
     // A failover needs the standby that it picks, so those that respond come first.
     let best = status.standbys.iter().max_by_key(|standby| {
-        let loss = standby.loss.map(|it| (it.complete_until_ms, std::cmp::Reverse(it.messages)));
+        let loss =
+            standby.loss.map(|loss| (loss.complete_until_ms, std::cmp::Reverse(loss.messages)));
         (standby.is_connected, loss)
     });
     status.loss = best.and_then(|standby| standby.loss);

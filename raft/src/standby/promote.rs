@@ -60,7 +60,8 @@ pub(super) async fn await_leader(shared: &Shared) -> Result<u64, Status> {
     let deadline = Instant::now() + LEADER_TIMEOUT;
     while Instant::now() < deadline {
         let view = describe::view(shared);
-        let leads = view.active.iter().any(|it| it.node_id == view.leader_id && it.voter);
+        let leads =
+            view.active.iter().any(|member| member.node_id == view.leader_id && member.voter);
         if leads && shared.local.regions.standing() == Standing::Active {
             return Ok(view.leader_id);
         }

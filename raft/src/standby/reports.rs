@@ -60,7 +60,7 @@ impl Known {
     /// The last report of a peer; only its id if there was none.
     pub(crate) fn replica(&self, node: NodeId) -> Replica {
         let heard = self.replicas.get(&node);
-        let mut replica = heard.map(|it| it.value.clone()).unwrap_or_default();
+        let mut replica = heard.map(|heard| heard.value.clone()).unwrap_or_default();
         replica.node_id = node.0;
         replica.is_connected = heard.is_some_and(Heard::is_recent);
         replica

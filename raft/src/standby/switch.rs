@@ -47,8 +47,10 @@ pub(super) async fn request(
 
 async fn ask_leader(shared: &Shared, request: SwitchRequest) -> Result<(), Status> {
     let status = describe::status(shared);
-    let mut failing =
-        status.standbys.iter().filter(|it| it.is_connected && !it.tier_error.is_empty());
+    let mut failing = status
+        .standbys
+        .iter()
+        .filter(|standby| standby.is_connected && !standby.tier_error.is_empty());
     if let Some(standby) = failing.next().filter(|_| !request.force) {
         return Err(Status::failed_precondition(format!(
             "node {} cannot use tiered storage: {}. Mend that, or use --force",

@@ -418,7 +418,8 @@ fn the_leader_learns_of_a_drain_without_waiting_for_the_next_report() {
     let mut changes = 0;
     eventually("the leader has seen 200 changes", || {
         let members = leader.group().replication()?.members;
-        let seen = members.into_iter().find(|it| it.member.node_id == follower.id())?.drained;
+        let seen =
+            members.into_iter().find(|progress| progress.member.node_id == follower.id())?.drained;
         if seen == follower.status().drained {
             follower.runtime().block_on(follower.group().drain(!seen)).unwrap();
             changes += 1;

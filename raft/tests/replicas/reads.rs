@@ -47,7 +47,7 @@ fn a_read_waits_until_committed_entries_are_applied() {
     std::thread::scope(|scope| {
         scope.spawn(|| node.propose("x").unwrap());
         eventually("it is committed", || {
-            Some(node.status()).filter(|it| it.committed > it.applied)
+            Some(node.status()).filter(|status| status.committed > status.applied)
         });
         let ticket = node.group().read_ticket();
         assert!(confirm(node, ticket, Duration::ZERO).is_err());

@@ -87,7 +87,8 @@ impl GroupView {
             return Err(ChangeRefusal::IdUsed { node, free: NodeId(self.highest + 1) });
         }
         // A replacement may have the address of a member that is down.
-        let is_up = |id| id == self.leader || self.statuses.get(&id).is_some_and(|it| it.connected);
+        let is_up =
+            |id| id == self.leader || self.statuses.get(&id).is_some_and(|status| status.connected);
         self.address_is_free(addr, is_up)?;
         Ok(vec![Step::AddLearner(node, addr.to_owned())])
     }

@@ -108,7 +108,9 @@ fn voters_after_switch(view: &GroupView) -> Result<BTreeSet<u64>, ChangeError> {
     }
     // The limits on a voter's lag do not apply: a busy link to a far region always exceeds them.
     let is_fit = |node: &NodeId| {
-        view.statuses.get(node).is_some_and(|it| it.connected && it.lag.is_some() && !it.is_stale)
+        view.statuses
+            .get(node)
+            .is_some_and(|status| status.connected && status.lag.is_some() && !status.is_stale)
     };
     let (fit, unfit): (Vec<NodeId>, Vec<NodeId>) = standbys.iter().copied().partition(is_fit);
     let needed = standbys.len() / 2 + 1;

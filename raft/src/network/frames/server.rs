@@ -99,7 +99,8 @@ impl FrameServer {
     ) -> io::Result<()> {
         let requests = reader.into_stream::<rpc::AppendRequest>(MESSAGE_BYTES_MAX);
         // A ping is an empty frame, and gets only the progress notice.
-        let requests = requests.try_filter(|it| ready(*it != rpc::AppendRequest::default()));
+        let requests =
+            requests.try_filter(|request| ready(*request != rpc::AppendRequest::default()));
         let responses = self.server.append_stream(caller, requests.boxed());
         let mut responses = responses.unwrap_or_else(|status| stream::iter([Err(status)]).boxed());
         loop {
