@@ -89,14 +89,16 @@ pub fn list(
 
 fn log_disk(data_dir: &Path) -> Result<Arc<dyn Disk>, commitlog::Error> {
     let path = data_dir.join(LOG_DIR);
-    match path.is_dir() {
-        true => Ok(Arc::new(FileDisk::new(&path).map_err(|source| commitlog::Error::Io {
-            action: "open",
-            file: path.display().to_string(),
-            source: Arc::new(source),
-        })?)),
-        false => Err(commitlog::Error::Missing { file: path.display().to_string() }),
+    if !path.is_dir() {
+        return Err(commitlog::Error::Missing { file: path.display().to_string() });
     }
+
+    let disk = FileDisk::new(&path).map_err(|source| commitlog::Error::Io {
+        action: "open",
+        file: path.display().to_string(),
+        source: Arc::new(source),
+    })?;
+    Ok(Arc::new(disk))
 }
 
 fn identities(data_dir: &Path) -> Vec<Part> {

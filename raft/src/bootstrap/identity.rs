@@ -87,10 +87,10 @@ impl Identity {
                 return Err(Refusal::LogWithoutIdentity { path }.into());
             }
             let path = config.data_dir.join(LOG_DIR);
-            return match holds_files(config, &path)? {
-                true => Err(Refusal::LogWithoutIdentity { path }.into()),
-                false => Ok(None),
-            };
+            if holds_files(config, &path)? {
+                return Err(Refusal::LogWithoutIdentity { path }.into());
+            }
+            return Ok(None);
         };
         if identity.broker_name != config.broker_name {
             let found = identity.broker_name;

@@ -207,9 +207,10 @@ impl Bootstrap {
             .peers
             .iter()
             .map(|(id, addr)| {
-                let client_addr = match *id == self.local.node {
-                    true => Some(self.local.client_addr.clone()),
-                    false => self.presence.client_addr(*id),
+                let client_addr = if *id == self.local.node {
+                    Some(self.local.client_addr.clone())
+                } else {
+                    self.presence.client_addr(*id)
                 };
                 let client_addr = client_addr.unwrap_or_default();
                 (id.0, Node::new(addr.clone(), client_addr))

@@ -52,15 +52,14 @@ pub async fn resolve_node_id(config: &mut Config, auto_replace: bool) -> Result<
     config.validate()?;
     // Refuses a log that has no identity.
     Identity::load(config)?;
-    let needs_id = match config.join.is_empty() {
-        true => auto_replace && !peers_with_data(config).await.is_empty(),
-        false => {
-            !is_given
-                || matches!(
-                    ask_leader(config, &client_of(config)).await,
-                    Err(Refusal::MustNotJoin { .. })
-                )
-        }
+    let needs_id = if config.join.is_empty() {
+        auto_replace && !peers_with_data(config).await.is_empty()
+    } else {
+        !is_given
+            || matches!(
+                ask_leader(config, &client_of(config)).await,
+                Err(Refusal::MustNotJoin { .. })
+            )
     };
     if !needs_id {
         return Ok(());

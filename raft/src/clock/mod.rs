@@ -30,9 +30,10 @@ pub fn shift_log_time(ahead: Duration) {
 }
 
 fn shifted(time: Timestamp) -> Timestamp {
-    match commitlog::FAULT_INJECTION {
-        true => Timestamp(time.0.saturating_add(SHIFT_MS.load(Ordering::Relaxed))),
-        false => time,
+    if commitlog::FAULT_INJECTION {
+        Timestamp(time.0.saturating_add(SHIFT_MS.load(Ordering::Relaxed)))
+    } else {
+        time
     }
 }
 

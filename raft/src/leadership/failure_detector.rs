@@ -183,9 +183,10 @@ impl FailureDetector {
 
     /// Whether that leader's process is certainly dead. It may be an earlier process of this node.
     fn is_dead(&self, Leader { term, node, boot_id }: Leader) -> bool {
-        match node == self.node {
-            true => (1..=self.log.born_in_term()).contains(&term),
-            false => self.presence.is_dead(node, boot_id, term),
+        if node == self.node {
+            (1..=self.log.born_in_term()).contains(&term)
+        } else {
+            self.presence.is_dead(node, boot_id, term)
         }
     }
 

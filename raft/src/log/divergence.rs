@@ -50,10 +50,10 @@ impl Divergence {
     }
 
     pub(crate) fn check_peer(&self, peer: NodeId) -> Result<(), Status> {
-        match self.lock().contains(&peer) {
-            true => Err(Status::failed_precondition("the logs have diverged")),
-            false => Ok(()),
+        if self.lock().contains(&peer) {
+            return Err(Status::failed_precondition("the logs have diverged"));
         }
+        Ok(())
     }
 
     /// Refuses a request whose log ids show that the leader lacks the last applied entry.

@@ -194,9 +194,10 @@ impl Remover {
             let metrics = self.raft.data_metrics().borrow_watched().clone();
             let covered = metrics.snapshot.as_ref().map(from_raft) >= Some(upto);
             // Raft may not know of the snapshot yet.
-            let asked = match covered {
-                true => self.raft.trigger().purge_log(upto.index.0).await,
-                false => self.raft.trigger().snapshot().await,
+            let asked = if covered {
+                self.raft.trigger().purge_log(upto.index.0).await
+            } else {
+                self.raft.trigger().snapshot().await
             };
             if asked.is_err() {
                 return false;

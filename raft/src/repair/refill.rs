@@ -65,9 +65,10 @@ impl LogGap {
 
     fn error(&self) -> Error {
         let LogGap { applied, last, purged } = *self;
-        match applied > last {
-            true => Error::LogBehindState { applied, last },
-            false => Error::StateBehindLog { applied, purged },
+        if applied > last {
+            Error::LogBehindState { applied, last }
+        } else {
+            Error::StateBehindLog { applied, purged }
         }
     }
 }

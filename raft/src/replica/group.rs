@@ -338,9 +338,12 @@ impl<O: Send + 'static> Group<O> {
     /// process.
     pub fn feature_level(&self) -> Option<u32> {
         let shared = &self.inner.shared;
-        let of = |member: &Member| match member.node_id == shared.local.node {
-            true => Some(shared.local.feature_level),
-            false => shared.presence.feature_level(member.node_id),
+        let of = |member: &Member| {
+            if member.node_id == shared.local.node {
+                Some(shared.local.feature_level)
+            } else {
+                shared.presence.feature_level(member.node_id)
+            }
         };
         let levels = members::all(shared).iter().map(of).collect::<Option<Vec<u32>>>()?;
         levels.into_iter().min()
@@ -378,9 +381,10 @@ impl<O: Send + 'static> Group<O> {
     pub fn disks(&self) -> Vec<(Member, Option<DiskSpace>)> {
         let shared = &self.inner.shared;
         let of = |member: Member| {
-            let space = match member.node_id == shared.local.node {
-                true => Some(shared.local.disk()).filter(|space| *space != DiskSpace::default()),
-                false => shared.presence.disk(member.node_id, MAX_DISK_REPORT_AGE),
+            let space = if member.node_id == shared.local.node {
+                Some(shared.local.disk()).filter(|space| *space != DiskSpace::default())
+            } else {
+                shared.presence.disk(member.node_id, MAX_DISK_REPORT_AGE)
             };
             (member, space)
         };

@@ -39,9 +39,10 @@ pub(super) fn report(shared: &Shared) -> Report {
 /// Whether a quorum has acknowledged `node` as the leader recently, and this node is in contact
 /// with it. That may have been in an earlier term.
 fn is_confirmed_leader(shared: &Shared, node: NodeId) -> bool {
-    match node == shared.local.node {
-        true => shared.local.leads_quorum(),
-        false => shared.presence.is_alive(node) && shared.presence.leads_quorum(node),
+    if node == shared.local.node {
+        shared.local.leads_quorum()
+    } else {
+        shared.presence.is_alive(node) && shared.presence.leads_quorum(node)
     }
 }
 
@@ -118,9 +119,10 @@ pub(super) fn own_view(shared: &Shared) -> View {
         .filter(|leader| is_confirmed_leader(shared, *leader))
         .map_or(0, |leader| leader.0);
     for member in members::all(shared) {
-        match position.standbys.contains(&member.node_id) {
-            true => view.standbys.push(to_wire(member)),
-            false => view.active.push(to_wire(member)),
+        if position.standbys.contains(&member.node_id) {
+            view.standbys.push(to_wire(member));
+        } else {
+            view.active.push(to_wire(member));
         }
     }
     let known = shared.reports.known();

@@ -190,10 +190,10 @@ impl RegionState {
 
     /// Refuses any part in Raft on a superseded node.
     pub(crate) fn check_current(&self) -> Result<(), Status> {
-        match self.is_superseded() {
-            true => Err(Status::unavailable("a failover has superseded this replica")),
-            false => Ok(()),
+        if self.is_superseded() {
+            return Err(Status::unavailable("a failover has superseded this replica"));
         }
+        Ok(())
     }
 
     /// Refuses the entries of a leader in a new epoch, until this node is known to have committed
@@ -222,10 +222,10 @@ impl RegionState {
         vote: Option<&rpc::Vote>,
         own_term: u64,
     ) -> Result<(), Status> {
-        match vote.is_some_and(|vote| epoch_of(vote.term) < epoch_of(own_term)) {
-            true => Err(Status::unavailable("a failover has superseded this leader")),
-            false => Ok(()),
+        if vote.is_some_and(|vote| epoch_of(vote.term) < epoch_of(own_term)) {
+            return Err(Status::unavailable("a failover has superseded this leader"));
         }
+        Ok(())
     }
 
     fn update(&self, change: impl FnOnce(&mut Position)) {

@@ -48,9 +48,12 @@ impl Changer {
         if regions::promotion(members).is_some() || !regions::standbys(members).is_empty() {
             return Ok(());
         }
-        let level = |node: NodeId| match node == view.leader {
-            true => Some(self.local.feature_level),
-            false => self.presence.feature_level(node),
+        let level = |node: NodeId| {
+            if node == view.leader {
+                Some(self.local.feature_level)
+            } else {
+                self.presence.feature_level(node)
+            }
         };
         match members.nodes().find(|(id, _)| level(NodeId(**id)) < Some(LEVEL)) {
             Some((id, _)) => Err(ChangeError::Busy(format!(
