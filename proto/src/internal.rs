@@ -1,6 +1,7 @@
 //! Items that only RaftMQ's own crates use. They are no interface, and change with any release.
 
 pub use crate::error_chain::ErrorChain;
+pub use crate::files::replace_file;
 pub use crate::legacy::raft_metadata;
 pub use crate::locks::Unpoisoned;
 pub use crate::remoting::wide_ticket::{WideTicket, topic_id_in};

@@ -15,6 +15,7 @@ mod credentials;
 mod differences;
 pub mod encoded_message;
 mod error_chain;
+mod files;
 pub mod filter;
 pub mod framed;
 pub mod header;

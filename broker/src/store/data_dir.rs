@@ -5,6 +5,8 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use proto::internal::replace_file;
+
 /// A locked data directory. The kernel releases the lock when the process exits.
 #[derive(Debug)]
 pub struct DataDir {
@@ -137,12 +139,8 @@ impl DataDir {
     }
 
     pub(crate) fn record_export(&self, export: &[u8]) -> io::Result<()> {
-        let fresh = self.raft().join("exported.new");
-        std::fs::write(&fresh, export)?;
-        File::open(&fresh)?.sync_all()?;
-
-        std::fs::rename(&fresh, self.raft().join(EXPORT_FILE))?;
-        File::open(self.raft())?.sync_all()
+        let temporary = self.raft().join("exported.new");
+        replace_file(&self.raft().join(EXPORT_FILE), &temporary, export)
     }
 
     /// The bytes of the last [`Self::record_export`]; empty if they cannot be read.
@@ -155,14 +153,9 @@ impl DataDir {
 
     /// Makes the next start discard all data, and join the members at `seeds` as a standby.
     pub(crate) fn request_rejoin(&self, seeds: &[String]) -> Result<(), DataDirError> {
-        let fresh = self.path.join("rejoin.new");
-        let write = || {
-            std::fs::write(&fresh, seeds.join("\n"))?;
-            File::open(&fresh)?.sync_all()?;
-            std::fs::rename(&fresh, self.path.join(REJOIN_MARKER))?;
-            File::open(&self.path)?.sync_all()
-        };
-        write().map_err(|source| DataDirError::Io { action: "write", path: fresh.clone(), source })
+        let temporary = self.path.join("rejoin.new");
+        replace_file(&self.path.join(REJOIN_MARKER), &temporary, seeds.join("\n").as_bytes())
+            .map_err(|source| DataDirError::Io { action: "write", path: temporary, source })
     }
 
     /// Discards the log and the state if a rejoin was requested, and returns whether it was.

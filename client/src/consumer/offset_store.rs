@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
+
+use proto::internal::replace_file;
 
 use crate::MessageQueue;
 
@@ -91,15 +92,9 @@ impl OffsetStore for FileOffsets {
 
 /// Replaces a file atomically: a crash leaves either the old or the new content.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    let new = PathBuf::from(name);
-    let mut file = fs::File::create(&new)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&new, path)?;
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    fs::File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".new");
+    replace_file(path, Path::new(&temporary), bytes)
 }
 
 #[cfg(test)]

@@ -15,9 +15,11 @@
 //! checksum 89abcdef
 //! ```
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
+
+use proto::internal::replace_file;
 
 use crate::{Config, Error, GroupId, NodeId, Refusal};
 
@@ -115,15 +117,9 @@ impl Identity {
     }
 
     fn write(&self, data_dir: &Path, name: &str) -> Result<(), Error> {
-        let path = data_dir.join(name);
-        let fresh = data_dir.join("identity.new");
-        let mut file = File::create(&fresh).map_err(failed("create", &fresh))?;
-        file.write_all(self.text().as_bytes()).map_err(failed("write", &fresh))?;
-        file.sync_all().map_err(failed("sync", &fresh))?;
-        fs::rename(&fresh, &path).map_err(failed("rename to", &path))?;
-        // The name must be durable too, or a crash forgets which group this node joined.
-        let dir = File::open(data_dir).map_err(failed("open", data_dir))?;
-        dir.sync_all().map_err(failed("sync", data_dir))
+        let temporary = data_dir.join("identity.new");
+        replace_file(&data_dir.join(name), &temporary, self.text().as_bytes())
+            .map_err(failed("write", &temporary))
     }
 
     fn text(&self) -> String {

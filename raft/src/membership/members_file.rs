@@ -11,17 +11,16 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::Write as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, replace_file};
 
 use super::applied::AppliedMembership;
 use crate::NodeId;
 use crate::blocking::run_blocking;
-use crate::snapshot::{self, failed, files};
+use crate::snapshot::{self, failed};
 
 const FILE: &str = "members";
 const HEADING: &str = "raftmq members 1";
@@ -60,11 +59,9 @@ pub(crate) async fn persist(applied_members: Arc<AppliedMembership>, data_dir: P
 }
 
 fn store(data_dir: &Path, text: &str) -> Result<(), snapshot::Error> {
-    let fresh = data_dir.join("members.new");
-    let mut file = File::create(&fresh).map_err(failed("create", &fresh))?;
-    file.write_all(text.as_bytes()).map_err(failed("write", &fresh))?;
-    file.sync_all().map_err(failed("sync", &fresh))?;
-    files::rename(&fresh, &data_dir.join(FILE))
+    let temporary = data_dir.join("members.new");
+    replace_file(&data_dir.join(FILE), &temporary, text.as_bytes())
+        .map_err(failed("write", &temporary))
 }
 
 fn text(members: &Members) -> String {

@@ -3,15 +3,15 @@
 //! keeps its data.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
 
 use commitlog::position::LogId;
 use openraft::raft::AppendEntriesRequest;
 use prost::Message as _;
 use proto::Timestamp;
-use proto::internal::ErrorChain;
 use proto::internal::standby::{epoch_of, first_term};
+use proto::internal::{ErrorChain, replace_file};
 use proto::standby_rpc::{Activity, Promotion, Replica, Standing, View};
 use tonic::Status;
 
@@ -47,12 +47,7 @@ pub(crate) fn load(shared: &Shared) -> io::Result<()> {
 }
 
 fn store(data_dir: &Path, view: &View) -> io::Result<()> {
-    let fresh = data_dir.join("superseded.new");
-    let mut file = File::create(&fresh)?;
-    file.write_all(&view.encode_to_vec())?;
-    file.sync_all()?;
-    fs::rename(&fresh, data_dir.join(FILE))?;
-    File::open(data_dir)?.sync_all()
+    replace_file(&data_dir.join(FILE), &data_dir.join("superseded.new"), &view.encode_to_vec())
 }
 
 /// An empty append in `term`. Whoever takes it refuses every leader of an earlier term.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -15,6 +15,7 @@ use proto::backup::{
     LOG, MANIFEST, STATE, decode_manifest, encode_manifest, segment_name, state_name,
 };
 use proto::backup_rpc::{Manifest, Part, Segment};
+use proto::internal::replace_file;
 
 use crate::failure::Failure;
 
@@ -140,16 +141,12 @@ impl Directory {
         for part in [STATE, LOG] {
             sync_dir(&self.path.join(part))?;
         }
-        let fresh = self.path.join(NEW_MANIFEST);
-        let write = || {
-            let mut file = File::create(&fresh)?;
-            file.write_all(&encode_manifest(manifest))?;
-            file.sync_all()?;
-            fs::rename(&fresh, self.path.join(MANIFEST))
-        };
-        write().with_context(|| format!("write {}", self.path.join(MANIFEST).display()))?;
-        sync_dir(&self.path)?;
+
+        let path = self.path.join(MANIFEST);
+        replace_file(&path, &self.path.join(NEW_MANIFEST), &encode_manifest(manifest))
+            .with_context(|| format!("write {}", path.display()))?;
         self.before = Some(manifest.clone());
+
         let state = manifest.state.iter().map(state_name).collect();
         let log = manifest.segments.iter().map(segment_name).collect();
         remove_others(&self.path.join(STATE), &state)?;
