@@ -21,9 +21,9 @@ use crate::{GroupId, NodeId, Refusal};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DataState {
     Empty,
-    /// It has a group id, but no entry and no vote.
+    /// The node has a group id, but no entry and no vote.
     Adopted(GroupId),
-    /// It has an entry or a vote.
+    /// The node has an entry or a vote.
     Formed(GroupId),
 }
 

@@ -22,7 +22,7 @@ use crate::consensus::machine::RaftNode;
 /// Why a node may have lost entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SuspectReason {
-    /// It had acknowledged unsynced entries when the operating system stopped.
+    /// This node had acknowledged unsynced entries when the operating system stopped.
     Unsynced,
     /// The disk lost synced entries. The other replicas are unaffected, so the node never needs to
     /// vote before it has caught up.

@@ -1,4 +1,4 @@
-//! Paces the commit index that a follower is told.
+//! Paces the commit index that is sent to a follower.
 //!
 //! openraft follows each commit with an append request that has no entries, and a follower applies
 //! whenever its commit index moves. Here the index moves once an interval, with the next entries if
@@ -27,7 +27,7 @@ struct Pacer {
 }
 
 impl Pacer {
-    /// What to send now for `request`. The first request is sent as it is.
+    /// The request to send now for `request`. The first request is sent as it is.
     fn admit(&mut self, mut request: Append, now: Instant) -> Option<Append> {
         self.notice = None;
         match (self.sent, request.entries.last()) {

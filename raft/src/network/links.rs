@@ -24,7 +24,7 @@ use super::{
 use crate::connections::Connection;
 use crate::{NodeId, Platform};
 
-/// For TCP, TLS and the node handshake: up to four round trips, of 300 ms to a standby.
+/// Covers TCP, TLS and the node handshake: up to four round trips, of 300 ms to a standby.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1600);
 
 /// The channels to one peer. Each connects on first use, and reconnects after a failure.

@@ -14,7 +14,7 @@ use crate::consensus::types::{LogEntry, RaftLogId, TypeConfig};
 
 /// Up to this size, sending entries costs less than asking first, or opening a connection.
 const SMALL_BYTES: usize = 64 << 10;
-/// How long a replica's response stands in for later ones.
+/// How long a replica's response is reused for later requests.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
 type Append = AppendEntriesRequest<TypeConfig>;

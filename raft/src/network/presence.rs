@@ -60,7 +60,7 @@ struct Peer {
     client_addrs: Vec<String>,
     /// Leadership must not be transferred to it.
     drained: bool,
-    /// It is a preferred leader.
+    /// The peer is a preferred leader.
     preferred: bool,
     /// The feature level in its latest introduction.
     feature_level: Option<u32>,

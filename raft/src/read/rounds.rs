@@ -41,7 +41,8 @@ enum Voter {
     Failed { until: Instant },
 }
 
-pub(crate) struct Rounds {
+/// Confirms this node's leadership for linearizable reads, by asking a quorum for their terms.
+pub(crate) struct TermProber {
     barrier: Arc<ReadBarrier>,
     raft: RaftNode,
     links: Arc<Links>,
@@ -49,9 +50,15 @@ pub(crate) struct Rounds {
     probes: FuturesUnordered<BoxFuture<'static, (u64, Voter)>>,
 }
 
-impl Rounds {
-    pub(crate) fn new(barrier: Arc<ReadBarrier>, raft: RaftNode, links: Arc<Links>) -> Rounds {
-        Rounds { barrier, raft, links, voters: BTreeMap::new(), probes: FuturesUnordered::new() }
+impl TermProber {
+    pub(crate) fn new(barrier: Arc<ReadBarrier>, raft: RaftNode, links: Arc<Links>) -> TermProber {
+        TermProber {
+            barrier,
+            raft,
+            links,
+            voters: BTreeMap::new(),
+            probes: FuturesUnordered::new(),
+        }
     }
 
     pub(crate) async fn run(mut self) {

@@ -34,7 +34,7 @@ use crate::membership::change::lock::ChangeLock;
 use crate::membership::change::progress::ProgressTracker;
 use crate::proposal::{Proposals, Submitter};
 use crate::read::barrier::ReadBarrier;
-use crate::read::rounds::Rounds;
+use crate::read::rounds::TermProber;
 use crate::repair::scrub::Scrubber;
 use crate::snapshot::receive::Receiver;
 use crate::standby::exchange;
@@ -120,8 +120,8 @@ impl Services {
         tasks.spawn(full_quorum::run(shared.clone(), raft.clone(), move |is_full| {
             batcher.set_quorum_full(is_full);
         }));
-        let rounds = Rounds::new(barrier, raft.clone(), shared.links.clone());
-        tasks.spawn_on(rounds.run(), &shared.callers);
+        let prober = TermProber::new(barrier, raft.clone(), shared.links.clone());
+        tasks.spawn_on(prober.run(), &shared.callers);
         tasks.spawn(leader_ping::run(
             detector.clone(),
             shared.links.clone(),

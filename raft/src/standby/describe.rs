@@ -138,7 +138,7 @@ fn activity(shared: &Shared, consensus: &Consensus) -> Option<Activity> {
     let now = shared.clock.wall();
     let running_since = shared.reports.known().uptime.update(has_leader, epoch_of(term), now);
 
-    // The role does not tell, because a leader whose region waits has none.
+    // The role does not show this, because a leader whose region waits has none.
     let is_elected = shared.local.regions.position().borrow().is_elected;
     let has_applied_all = consensus.log.watermarks.applied_id().is_some_and(|id| id.term.0 == term);
     let max_ack_age = 2 * shared.config.timing.election_max;

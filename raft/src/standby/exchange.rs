@@ -27,10 +27,10 @@ const TIMEOUT: Duration = Duration::from_millis(2500);
 /// A voter that takes longer to report its limits is unknown, so that it does not delay the others.
 const LIMITS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a replica has said about itself.
+/// A replica's report about itself.
 pub(super) struct Description {
     pub(super) replica: Replica,
-    /// It is a voter that leads a quorum.
+    /// The replica is a voter that leads a quorum.
     pub(super) leads: bool,
     limits: BTreeMap<String, u64>,
 }

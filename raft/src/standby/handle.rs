@@ -33,7 +33,7 @@ impl<'a> Regions<'a> {
         self.0.local.regions.standing()
     }
 
-    /// For a node that was started as a standby, until its log names it.
+    /// Treats a node that was started as a standby as one, until its log names it.
     pub fn assume_standby(self) {
         self.0.local.regions.assume(Standing::Standby);
     }
@@ -79,7 +79,7 @@ impl<'a> Regions<'a> {
         self.0.reports.known().tally.record(count, self.0.clock.wall());
     }
 
-    /// Sets what this node's reports say about the application.
+    /// Sets the application's part of this node's reports.
     pub fn describe_application(self, remoting_address: &str, tier_error: &str) {
         let mut known = self.0.reports.known();
         remoting_address.clone_into(&mut known.remoting_address);
@@ -164,7 +164,7 @@ impl fmt::Debug for Regions<'_> {
     }
 }
 
-/// What a state machine's stored membership says about the regions.
+/// The regions, as recorded in a state machine's stored membership.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StoredRegions {
     pub has_standbys: bool,

@@ -91,7 +91,7 @@ impl Tally {
     }
 }
 
-/// The leader's last word to this standby.
+/// The backlog that the leader last reported to this standby.
 #[derive(Debug, Clone)]
 pub(crate) struct KnownBacklog {
     pub(crate) backlog: Backlog,
@@ -107,7 +107,7 @@ pub(crate) struct LogEnd {
 }
 
 /// The loss of a standby that cannot reach the leader. Entries may have arrived after the leader's
-/// last word, and the leader may have acknowledged more.
+/// last report, and the leader may have acknowledged more.
 pub(crate) fn estimate(
     known: Option<&KnownBacklog>,
     count: MessageCount,

@@ -18,10 +18,10 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `standing` | where this node stands, and whose requests it takes |
-//! | `reports`, `describe`, `exchange` | what the replicas of both regions tell each other |
+//! | `standing` | this node's standing, and the epochs whose requests it accepts |
+//! | `reports`, `describe`, `exchange` | the reports that the replicas of both regions exchange |
 //! | `loss`, `lost` | what a failover would lose, and what it has lost |
-//! | `lineage`, `precedence` | where two histories part, and which of them goes on |
+//! | `lineage`, `precedence` | the point where two histories diverge, and which of them prevails |
 //! | `survey`, `promote` | the checks and the steps of a failover |
 //! | `supersede` | a replica's reaction to another history |
 //! | `switch` | a planned switch |

@@ -43,7 +43,7 @@ use crate::proposal::batch;
 use crate::replica::handles::Consensus;
 use crate::replica::shared::Shared;
 
-/// Of a request to another standby, which syncs its vote.
+/// The timeout of a request to another standby, which syncs its vote.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a failover or a switch waits for its leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(20);

@@ -1,4 +1,5 @@
-//! Where this node stands between the two regions, and which epochs it deals with.
+//! This node's [`Standing`] (active, standby, promoting or superseded), and the epochs whose
+//! requests it accepts.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,7 +16,7 @@ use crate::membership::{Membership, regions};
 /// The node id in the vote that fences a replica. No node has it.
 pub(crate) const FENCE: u64 = 0;
 
-/// The id under which `node` collects the votes for a failover. Raft must not take the node for a
+/// The id under which `node` collects the votes for a failover. Raft must not treat the node as a
 /// leader before it is a voter.
 pub(crate) fn promoter_id(node: NodeId) -> u64 {
     u64::MAX - node.0
@@ -26,17 +27,17 @@ pub(crate) fn is_member_id(id: u64) -> bool {
     id != FENCE && id < u64::MAX / 2
 }
 
-/// What follows from this node's membership and vote.
+/// The state that this node derives from its membership and vote.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) standing: Standing,
-    /// Without a leader that has yet to hand over after a planned switch.
+    /// The standbys, except a leader that has yet to transfer leadership after a planned switch.
     pub(crate) standbys: BTreeSet<NodeId>,
     /// This node has won an election.
     pub(crate) is_elected: bool,
-    /// It has asked the other region for a failover that happened while it was down.
+    /// This node has asked the other region whether a failover happened while it was down.
     pub(crate) has_asked: bool,
-    /// Its history must give way to one in a lower epoch, which has yet to resume.
+    /// This node's history must give way to one in a lower epoch, which has yet to resume.
     pub(crate) is_waiting: bool,
 }
 
@@ -105,7 +106,8 @@ impl RegionState {
         });
     }
 
-    /// Takes a peer's word, while this node's own log does not name it yet.
+    /// Sets the standing if it is still unknown, because no membership in the log names this node
+    /// yet. The value comes from a peer's report, or from how the node was started.
     pub(crate) fn assume(&self, standing: Standing) {
         self.update(|position| {
             if position.standing == Standing::Unspecified {
@@ -217,7 +219,7 @@ impl RegionState {
     }
 
     /// Refuses a leader from before the epoch of this node's vote. Raft would reject its entries,
-    /// but believe its commit index, which the new history need not have.
+    /// but accept its commit index, which the new history need not have.
     pub(crate) fn check_leader_is_not_behind(
         vote: Option<&rpc::Vote>,
         own_term: u64,

@@ -50,7 +50,7 @@ fn store(data_dir: &Path, view: &View) -> io::Result<()> {
     replace_file(&data_dir.join(FILE), &data_dir.join("superseded.new"), &view.encode_to_vec())
 }
 
-/// An empty append in `term`. Whoever takes it refuses every leader of an earlier term.
+/// An empty append in `term`. A replica that accepts it refuses every leader of an earlier term.
 pub(super) fn fence(term: u64) -> AppendEntriesRequest<TypeConfig> {
     AppendEntriesRequest {
         vote: RaftVote::new_committed(term, FENCE),
@@ -64,8 +64,8 @@ pub(super) fn fence(term: u64) -> AppendEntriesRequest<TypeConfig> {
 pub(super) async fn react(shared: Shared, sender: Replica, mut view: View) {
     let Some(consensus) = shared.consensus.get() else { return };
     // A superseded sender passes on the view of its successor, which may be out of date.
-    let is_hearsay = sender.standing() == Standing::Superseded;
-    if is_hearsay {
+    let is_relayed = sender.standing() == Standing::Superseded;
+    if is_relayed {
         if let Some(activity) = &mut view.activity {
             activity.is_confirmed = false;
             if view.leader_id == 0 {
@@ -77,7 +77,7 @@ pub(super) async fn react(shared: Shared, sender: Replica, mut view: View) {
     record_history(&shared, &sender, &view);
     update_waiting(&shared);
 
-    // The next report is taken, if this node is busy with another one or with a promotion.
+    // If this node is busy with another report or with a promotion, it reacts to the next report.
     let Ok(_deciding) = shared.reports.deciding.try_lock() else { return };
     let own = describe::own_view(&shared);
     let regions = &shared.local.regions;
@@ -122,7 +122,7 @@ pub(super) async fn react(shared: Shared, sender: Replica, mut view: View) {
     freeze(&shared, consensus, epoch).await;
 }
 
-/// This node has long been without a leader, and `view` is that of one.
+/// Handles a leader's `view` on a node that has long been without a leader.
 fn stop_waiting_for_leader(shared: &Shared, own: &View, view: &View) {
     let regions = &shared.local.regions;
     if view.group_id != own.group_id || regions.is_superseded() {
@@ -160,7 +160,7 @@ fn logged_view(shared: &Shared) -> View {
     view
 }
 
-/// Notes which history `sender` is in.
+/// Records which history `sender` is in.
 fn record_history(shared: &Shared, sender: &Replica, view: &View) {
     let own = logged_view(shared);
     let mut known = shared.reports.known();
@@ -195,7 +195,8 @@ pub(super) fn update_waiting(shared: &Shared) {
     regions.set_waiting(prevailing.is_some());
 }
 
-/// Whether `view` is of a history that claims this node's place, and is the latest news of one.
+/// Whether `view` describes a history that would replace this node's, and is not older than the
+/// successor that this node has recorded.
 fn takes_over(shared: &Shared, own: &View, sender: &Replica, view: &View) -> bool {
     let regions = &shared.local.regions;
     let successor = shared.reports.known().successor();
@@ -227,7 +228,7 @@ fn takes_over(shared: &Shared, own: &View, sender: &Replica, view: &View) -> boo
     is_confirmed(view) && (is_orphaned || outranks(view, current))
 }
 
-/// False once so many voters have gone over to a higher history that this one cannot have a leader.
+/// False once so many voters have moved to a higher history that this one cannot have a leader.
 fn has_quorum_left(shared: &Shared, consensus: &Consensus, own: &View) -> bool {
     let members = consensus.membership();
     let known = shared.reports.known();

@@ -13,10 +13,10 @@ use crate::network::auth::Method;
 use crate::replica::shared::Shared;
 use crate::{ChangeError, ChangeRefusal, NodeId};
 
-/// For the leader's two membership entries and its transfer.
+/// The timeout for the leader's two membership entries and its transfer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// On the standby.
+/// Requests the switch. Runs on the standby.
 pub(super) async fn request(
     shared: &Shared,
     request: SwitchRequest,
@@ -97,7 +97,7 @@ fn check_limits(shared: &Shared, request: SwitchRequest) -> Result<(), Status> {
     Ok(())
 }
 
-/// On the leader. It goes on if the standby's call ends.
+/// Executes the switch. Runs on the leader, and continues if the standby's call ends.
 pub(super) async fn execute(
     shared: &Shared,
     caller: NodeId,

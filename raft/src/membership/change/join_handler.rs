@@ -25,7 +25,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// A pending node expires after this long; a live one repeats its request sooner.
 const PENDING_TTL: Duration = Duration::from_secs(5);
 
-/// What a joining node wants to become.
+/// The role that a joining node requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum JoinAs {
     /// A member in the active region, once an operator adds it.

@@ -54,7 +54,7 @@ pub struct MemberProgress {
     /// Time since its last response; `None` if it never responded, and zero for the leader itself.
     pub last_contact: Option<Duration>,
     pub connected: bool,
-    /// It starts no elections, and leadership is not transferred to it.
+    /// The member starts no elections, and leadership is not transferred to it.
     pub drained: bool,
     /// The snapshot transfer to it, if one is in progress.
     pub snapshot: Option<SnapshotProgress>,

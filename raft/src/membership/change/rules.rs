@@ -16,7 +16,7 @@ pub(crate) struct MemberStatus {
     pub(crate) connected: bool,
     /// `None` until the member has responded.
     pub(crate) lag: Option<Lag>,
-    /// It lacks an entry that is seconds old. On a slow link, even a small lag takes long.
+    /// The member lacks an entry that is seconds old. On a slow link, even a small lag takes long.
     pub(crate) is_stale: bool,
 }
 
