@@ -10,8 +10,8 @@ use std::path::Path;
 /// `temporary` must be in the same directory as `path`. It is overwritten if it exists.
 ///
 /// # Errors
-/// The error of the step that failed, which names no file. `temporary` may be left behind, or `path`
-/// may have the new content without being durable.
+/// The error of the step that failed, which names no file. `temporary` may be left behind, or
+/// `path` may have the new content without being durable.
 pub fn replace_file(path: &Path, temporary: &Path, content: &[u8]) -> io::Result<()> {
     // The content must be durable before the rename, or a crash could leave a partial file.
     let mut file = File::create(temporary)?;

@@ -57,16 +57,22 @@ impl Purger {
             ticks.tick().await;
             self.refill_reserve().await;
             self.rebuild_if_corrupt().await;
+
+            // 1. Find the segments to remove, and whether the current snapshot is recent enough.
             let removable = self.remover.removable(view.floor());
-            let covers = match removable {
-                Some(removable) => self.remover.covers(removable),
-                None => store.last().is_none() || !self.is_old(renewed_at),
+            let is_snapshot_outdated = match removable {
+                Some(removable) => !self.remover.covers(removable),
+                None => store.last().is_some() && self.is_old(renewed_at),
             };
             // A state that cannot be flushed blocks every command, deletions too. A snapshot
             // flushes it, and may use the reserve.
-            let blocked = self.remover.reserve.is_enabled() && !self.space.state_has_room();
+            let is_state_blocked =
+                self.remover.reserve.is_enabled() && !self.space.state_has_room();
+
+            // 2. Create a snapshot if one is needed. The loan is held through step 3, so that the
+            // reserve is refilled from the space of the removed segments.
             let mut _loan = None;
-            if !covers || blocked {
+            if is_snapshot_outdated || is_state_blocked {
                 renewed_at = log.state().end;
                 match self.remover.build().await {
                     Ok(loan) => _loan = loan,
@@ -77,6 +83,8 @@ impl Purger {
                     }
                 }
             }
+
+            // 3. Remove the segments, which a snapshot now covers.
             if let Some(removable) = removable {
                 self.remover.remove(removable).await;
             }
@@ -185,15 +193,16 @@ impl Remover {
     }
 
     /// Asks Raft to purge up to `upto`, and returns whether it did in time.
-    async fn purged(&self, upto: LogId) -> bool {
+    async fn purge_in_raft(&self, upto: LogId) -> bool {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             if self.view.watermarks.marks().purged >= Some(upto.index) {
                 return true;
             }
+
+            // Raft purges only up to a snapshot that it knows of, which may not be the newest yet.
             let metrics = self.raft.data_metrics().borrow_watched().clone();
             let covered = metrics.snapshot.as_ref().map(from_raft) >= Some(upto);
-            // Raft may not know of the snapshot yet.
             let asked = if covered {
                 self.raft.trigger().purge_log(upto.index.0).await
             } else {
@@ -202,6 +211,7 @@ impl Remover {
             if asked.is_err() {
                 return false;
             }
+
             if Instant::now() >= deadline {
                 return false;
             }
@@ -209,23 +219,21 @@ impl Remover {
         }
     }
 
-    async fn remove(&self, Removable { purge, below }: Removable) {
-        if !self.purged(purge).await {
+    /// Purges the entries in Raft, and deletes their segments. A snapshot must cover them.
+    async fn remove(&self, removable: Removable) {
+        let Removable { purge, below } = removable;
+
+        // 1. Raft must give up the entries before their files are deleted.
+        if !self.purge_in_raft(purge).await {
             return;
         }
+
+        // 2. An entry that is not applied yet must never be deleted.
         let applied = self.view.watermarks.marks().applied;
         assert!(Some(purge.index) <= applied, "removing up to {purge:?}, but applied {applied:?}");
-        let (sender, removed) = oneshot::channel();
-        let done = Box::new(move |result| {
-            // The receiver is awaited below.
-            let _ = sender.send(result);
-        });
-        let queued = self.log.remove_below(below, done);
-        let result = match queued {
-            Ok(()) => removed.await.unwrap_or(Err(commitlog::Error::Closed)),
-            Err(error) => Err(error),
-        };
-        match result {
+
+        // 3. Delete the files.
+        match self.delete_segments(below).await {
             Ok(()) => {
                 tracing::info!(start = %self.log.state().start, "log purged");
             }
@@ -233,6 +241,16 @@ impl Remover {
                 tracing::warn!(error = %ErrorChain(&error), "failed to remove the log's oldest segments");
             }
         }
+    }
+
+    async fn delete_segments(&self, below: LogOffset) -> Result<(), commitlog::Error> {
+        let (sender, removed) = oneshot::channel();
+        let done = Box::new(move |result| {
+            // The receiver is awaited below.
+            let _ = sender.send(result);
+        });
+        self.log.remove_below(below, done)?;
+        removed.await.unwrap_or(Err(commitlog::Error::Closed))
     }
 }
 

@@ -173,13 +173,19 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if kept.map(|id| id.index) >= before.last.map(|id| id.index) {
             return Ok(());
         }
-        // Asserts the watermarks before any entry is removed.
+
+        // 1. Update the view first: it asserts the watermarks before any entry is removed.
         self.view.truncated(kept);
+
+        // 2. Remove the entries.
         let (done, truncated) = signal();
         self.log.truncate_after(kept, done).map_err(io::Error::other)?;
         finished(truncated).await?;
-        // In-flight flushes have completed by now, and may have reported truncated entries.
+
+        // 3. In-flight flushes have completed by now, and may have reported truncated entries.
         self.view.forget_stored(kept);
+
+        // 4. Take the last stamp from the new last entry, unless that is purged.
         let last_stamp = match self.log.state().last {
             Some(last) if Some(last) != self.log.state().purged => {
                 self.reader().stamp(last.index).await?

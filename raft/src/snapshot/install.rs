@@ -90,11 +90,14 @@ pub(crate) fn finish(target: Target<'_>) -> Result<Option<Installed>, Error> {
     finish_in_steps(target, &mut |_| Ok(())).map(Some)
 }
 
+/// A restart repeats this from the top, so each step must tolerate that it has been done already.
 fn finish_in_steps(target: Target<'_>, step: Steps<'_>) -> Result<Installed, Error> {
     let Target { store, log, state } = target;
     let dir = store.installing();
     let manifest = Manifest::load(&dir)?;
     let last = manifest.last;
+
+    // 1. Make the log hold the snapshot's last entry, before any state refers to it.
     if holds(log, last)? {
         // The log reaches back to this node's floor, so it holds all data from the snapshot's floor
         // on.
@@ -106,6 +109,8 @@ fn finish_in_steps(target: Target<'_>, step: Steps<'_>) -> Result<Installed, Err
         replace_log(log, Replacement { first, end, last })?;
     }
     step(Step::LogReplaced)?;
+
+    // 2. Replace the state, unless it has reached that entry already.
     if state.applied().log_id < Some(last) {
         state.install(&dir.join(STATE))?;
     }
@@ -114,10 +119,16 @@ fn finish_in_steps(target: Target<'_>, step: Steps<'_>) -> Result<Installed, Err
         return Err(Error::OtherState { expected: last, found });
     }
     step(Step::StateReplaced)?;
+
+    // 3. Remove the received segments. The log has its own links to those that it needs.
     files::remove_dir(&dir.join(LOG))?;
     step(Step::SegmentsRemoved)?;
+
+    // 4. Make the snapshot current. This renames `installing/`, which ends the installation.
     store.adopt(&dir, manifest)?;
     step(Step::Adopted)?;
+
+    // The log may reach beyond the snapshot.
     let log_last = log.state().last.unwrap_or(last);
     let frames = log.reader().frames(log_last.index..log_last.index.next(), 0)?;
     let log_stamp = frames.first().map_or(0, |frame| frame.record.stamp);

@@ -105,9 +105,12 @@ impl SnapshotStore {
         let dir = data_dir.join(DIR);
         files::create_dir(&dir)?;
         files::sync_dir(data_dir)?;
+
         for unfinished in [BUILDING, ASSEMBLED] {
             files::remove_dir(&dir.join(unfinished))?;
         }
+
+        // Only the newest usable snapshot stays. An obsolete one is removed when it is dropped.
         let mut newest: Option<Arc<StoredSnapshot>> = None;
         for (name, path) in files::list(&dir)? {
             if name == INCOMING || name == INSTALLING {
@@ -122,6 +125,7 @@ impl SnapshotStore {
                     continue;
                 }
             };
+
             let found = StoredSnapshot::new(path, manifest);
             let older = match newest.take() {
                 Some(other) if other.manifest.last >= found.manifest.last => {
@@ -198,25 +202,32 @@ impl SnapshotStore {
         corrupt: Option<&Arc<StoredSnapshot>>,
     ) -> Result<Arc<StoredSnapshot>, Error> {
         let _building = self.building.lock().unpoisoned();
+
+        // 1. Write the checkpoint into an empty directory; a failed build may have left files.
         let dir = self.dir.join(BUILDING);
         files::remove_dir(&dir)?;
         files::create_dir(&dir)?;
         let applied = checkpoint(&dir.join(STATE))?;
         let last = applied.log_id.ok_or(Error::Malformed("an empty state"))?;
-        let before = self.current();
-        let is_replaced =
-            |now: &Arc<StoredSnapshot>| corrupt.is_some_and(|corrupt| Arc::ptr_eq(now, corrupt));
-        if let Some(current) =
-            before.clone().filter(|current| current.manifest.last >= last && !is_replaced(current))
+
+        // 2. Keep the current snapshot if it is at least as new, unless it is the corrupt one.
+        let previous = self.current();
+        if let Some(current) = &previous
+            && current.manifest.last >= last
+            && !corrupt.is_some_and(|corrupt| Arc::ptr_eq(current, corrupt))
         {
             files::remove_dir(&dir)?;
-            return Ok(current);
+            return Ok(current.clone());
         }
+
+        // 3. List the state's files with their checksums.
         let membership =
             applied.membership.ok_or(Error::Malformed("a state without a membership"))?;
-        let state = state_files(&dir.join(STATE), before.as_deref())?;
+        let state = state_files(&dir.join(STATE), previous.as_deref())?;
         let manifest =
             Manifest { group: self.group, last, membership, files: state, log_end: None };
+
+        // 4. Make the contents durable before the directory gets its final name.
         files::sync_dir(&dir.join(STATE))?;
         manifest.store(&dir)?;
         self.adopt(&dir, manifest)

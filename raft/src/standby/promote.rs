@@ -170,47 +170,64 @@ impl Attempt<'_> {
         peers.map(|(id, node)| self.shared.links.to(NodeId(*id), &node.raft_addr)).collect()
     }
 
+    /// Takes the four steps that the module's documentation lists.
     async fn run(&self, goal: Goal, commands: &[Vec<Bytes>]) -> Result<Verdict, Status> {
-        let regions = &self.shared.local.regions;
+        // 1. Fence this region, so that its logs take no more entries from the old leader.
         let epoch = self.epoch(goal);
         supersede::stop_elections(self.shared, self.consensus, epoch);
         self.fence(first_term(epoch)).await?;
 
-        // Each entry has a term of its own: the state machine recognises a restore by a membership
-        // that opens a term.
+        // 2. Win the votes for both entries. Each has a term of its own: the state machine
+        // recognises a restore by a membership that opens a term.
         let terms = self.survey.replicas.values().map(|replica| replica.term);
         let batch_term = terms.fold(first_term(epoch), u64::max) + 1;
-        let term = batch_term + 1;
+        let membership_term = batch_term + 1;
         let mut supporters = BTreeSet::new();
-        for term in [batch_term, term] {
+        for term in [batch_term, membership_term] {
             match self.collect_votes(term).await? {
                 Ballot::Won(granted) => supporters = granted,
                 Ballot::Longer(node) => return Ok(Verdict::Redirect(node)),
             }
         }
+
+        // The votes were counted against the surveyed membership, so it must still be current.
         if self.is_outdated() {
             return Ok(Verdict::Redirect(self.shared.local.node));
         }
 
+        // 3. Append the commands and the new membership. From then on Raft completes the failover.
         let last = self.consensus.log.last().expect("a whole copy has entries");
-        let promotion = self.promotion(last, term).await?;
+        let promotion = self.promotion(last, membership_term).await?;
         let time = Timestamp(promotion.time_ms);
         supersede::reinstate(self.shared).await?;
         self.append(last, promotion, supporters, commands).await?;
-        tracing::warn!(base = %last, term, "failover: this region begins a new history");
-        {
-            let mut known = self.shared.reports.known();
-            known.uptime.begin(time);
-            known.rivals.clear();
-            known.challenger = None;
-        }
-        regions.set_waiting(false);
+        tracing::warn!(base = %last, term = membership_term, "failover: this region begins a new history");
+        self.record_new_history(time);
 
-        let mut position = regions.position();
+        // 4. Start an ordinary election, whose leader commits both entries.
+        self.start_election().await?;
+        Ok(Verdict::AwaitElection)
+    }
+
+    /// Restarts the region's uptime at `time`, and forgets the histories that competed with the old
+    /// one.
+    fn record_new_history(&self, time: Timestamp) {
+        let mut known = self.shared.reports.known();
+        known.uptime.begin(time);
+        known.rivals.clear();
+        known.challenger = None;
+        drop(known);
+
+        self.shared.local.regions.set_waiting(false);
+    }
+
+    /// Waits briefly for this node to observe its new membership, and then starts an election.
+    async fn start_election(&self) -> Result<(), Status> {
+        let mut position = self.shared.local.regions.position();
         let active = position.wait_for(|position| position.standing == Standing::Active);
         drop(timeout(REQUEST_TIMEOUT, active).await);
-        self.consensus.raft.trigger().elect(false).await.map_err(stopped)?;
-        Ok(Verdict::AwaitElection)
+
+        self.consensus.raft.trigger().elect(false).await.map_err(stopped)
     }
 
     /// The highest epoch and the latest time among the other histories that this node knows of.
@@ -238,24 +255,22 @@ impl Attempt<'_> {
         epoch_for(region, voted.fold(highest + 1, u64::max))
     }
 
+    /// Makes this node, and the other replicas that respond, refuse leaders from before `term`.
     async fn fence(&self, term: u64) -> Result<(), Status> {
         drop(self.consensus.raft.append_entries(fence(term)).await.map_err(stopped)?);
+
         let requests = self.links().into_iter().map(|link| async move {
             let message = convert::append_request(fence(term), self.shared.local.boot_id);
             let mut client = link.control();
+            let heartbeat = client.heartbeat(link.request(Method::Heartbeat, message));
             // A vote fences too, so a failure here needs no handling.
-            drop(
-                timeout(
-                    REQUEST_TIMEOUT,
-                    client.heartbeat(link.request(Method::Heartbeat, message)),
-                )
-                .await,
-            );
+            drop(timeout(REQUEST_TIMEOUT, heartbeat).await);
         });
         join_all(requests).await;
         Ok(())
     }
 
+    /// Asks this node and the other replicas for their votes in `term`.
     async fn collect_votes(&self, term: u64) -> Result<Ballot, Status> {
         let node = self.shared.local.node;
         let log = &self.consensus.log;
@@ -264,8 +279,11 @@ impl Attempt<'_> {
             last_log_id: log.last().map(lineage::wire_id),
             leadership_transfer: true,
         };
+
+        // This node votes as a peer would, because the candidate is its promoter id.
         let own = convert::to_vote_request(message, log.vote()).expect("it has a vote");
         let has_own_vote = self.consensus.raft.vote(own).await.map_err(stopped)?.vote_granted;
+
         let requests = self.links().into_iter().map(|link| async move {
             let mut client = link.control();
             let response =
@@ -273,6 +291,7 @@ impl Attempt<'_> {
             Some((link.node, response.await.ok()?.ok()?.into_inner()))
         });
 
+        // The failover must start from the longest complete log, so such a peer takes it over.
         let mut granted = BTreeSet::from([node.0]);
         for (peer, response) in join_all(requests).await.into_iter().flatten() {
             let is_longer = rank(response.last_log_id) > rank(message.last_log_id);
@@ -281,6 +300,7 @@ impl Attempt<'_> {
             }
             granted.extend(response.granted.then_some(peer.0));
         }
+
         if !has_own_vote || !self.survey.is_majority(&granted) {
             return Err(Status::unavailable(
                 "a majority of the replicas did not vote: one has stopped, or another failover is \
@@ -295,6 +315,7 @@ impl Attempt<'_> {
         // A crash may have left the first entry of an earlier attempt, which is in no history.
         let end_of_epoch = first_term(self.shared.local.regions.epoch() + 1) - 1;
         let bound = last.min(LogId::new(end_of_epoch, last.index.0));
+
         let reader = self.consensus.receiver.log.reader();
         let applied = self.consensus.log.watermarks.applied_id().unwrap_or(bound).min(bound);
         let read = run_blocking_log(move || {
@@ -317,6 +338,7 @@ impl Attempt<'_> {
         promotion.base = Some(lineage::wire_id(base.map_or(last, |base| base.log_id)));
         promotion.base_end = common.map_or(log_end, |entry| entry.end).0;
         promotion.base_stamp_ms = common.map_or(last_stamp, |entry| entry.stamp);
+
         if !self.survey.records_lineage(self.shared) {
             return Ok(promotion);
         }
@@ -325,10 +347,14 @@ impl Attempt<'_> {
             promotion.parent_time_ms = parent.time_ms;
             promotion.ancestors = lineage::ancestors_after(parent);
         }
+
+        // The later promotion normally prevails, so its time must exceed every time that this node
+        // knows of, even if the wall clock is behind.
         let sends = self.shared.local.sends().unwrap_or_default();
         let earlier = [last_stamp, sends.last.0, promotion.parent_time_ms, self.rivals().time_ms];
         let now = self.shared.clock.wall().0;
         promotion.time_ms = earlier.into_iter().fold(now, |time, earlier| time.max(earlier + 1));
+
         promotion.term_ends = term_ends.into_iter().map(lineage::wire_id).collect();
         Ok(promotion)
     }
@@ -351,7 +377,8 @@ impl Attempt<'_> {
         vec![supporters]
     }
 
-    /// The commands come first, so that no log has the membership without them.
+    /// Appends the commands and the new membership after `last`, as if a leader had sent them. The
+    /// commands come first, so that no log has the membership without them.
     async fn append(
         &self,
         last: LogId,
@@ -371,6 +398,8 @@ impl Attempt<'_> {
             stamp,
             ..LogEntry::new(to_raft(LogId::new(term, last.index.0 + distance)), payload)
         };
+
+        // Neither entry is committed here; the leader of the next election commits both.
         let request = AppendEntriesRequest {
             vote: RaftVote::new_committed(term, promoter_id(self.shared.local.node)),
             prev_log_id: Some(to_raft(last)),

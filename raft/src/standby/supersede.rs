@@ -63,16 +63,11 @@ pub(super) fn fence(term: u64) -> AppendEntriesRequest<TypeConfig> {
 /// Reacts to the `view` in a report of `sender`.
 pub(super) async fn react(shared: Shared, sender: Replica, mut view: View) {
     let Some(consensus) = shared.consensus.get() else { return };
-    // A superseded sender passes on the view of its successor, which may be out of date.
+
+    // 1. Record the sender's history. A superseded sender relays the view of its successor.
     let is_relayed = sender.standing() == Standing::Superseded;
     if is_relayed {
-        if let Some(activity) = &mut view.activity {
-            activity.is_confirmed = false;
-            if view.leader_id == 0 {
-                activity.running_since_ms = u64::MAX;
-            }
-        }
-        view.leader_id = 0;
+        mark_unconfirmed(&mut view);
     }
     record_history(&shared, &sender, &view);
     update_waiting(&shared);
@@ -84,14 +79,18 @@ pub(super) async fn react(shared: Shared, sender: Replica, mut view: View) {
     if is_confirmed(&view) && shared.reports.known().uptime.stands_still() {
         stop_waiting_for_leader(&shared, &own, &view);
     }
+
+    // 2. Go on only if this node has entries, and the other history would replace them.
     if consensus.log.last().is_none() || !takes_over(&shared, &own, &sender, &view) {
         return;
     }
 
-    if !regions.is_superseded()
+    // 3. Keep the own history if it prevails and can still have a leader. `keep_serving` then
+    // resumes the region above the challenger's epoch.
+    let keeps_own_history = !regions.is_superseded()
         && prevails(&own, &view)
-        && has_quorum_left(&shared, consensus, &own)
-    {
+        && has_quorum_left(&shared, consensus, &own);
+    if keeps_own_history {
         if is_confirmed(&view) {
             shared.reports.known().challenger = Some(Heard::now(view));
         }
@@ -105,6 +104,7 @@ pub(super) async fn react(shared: Shared, sender: Replica, mut view: View) {
         return;
     }
 
+    // 4. Follow the other history, if it names this node and has all its committed entries.
     let is_own_group = view.group_id == own.group_id;
     let epoch = if is_own_group { HistoryId::of(&view).epoch } else { 0 };
     if let Some(promotion) = view.promotion.as_ref().filter(|_| is_own_group) {
@@ -118,8 +118,21 @@ pub(super) async fn react(shared: Shared, sender: Replica, mut view: View) {
             return;
         }
     }
+
+    // 5. Otherwise this node is superseded: it acknowledges nothing more, and keeps its data.
     set_successor(&shared, view).await;
     freeze(&shared, consensus, epoch).await;
+}
+
+/// Removes the claim to a current leader from a relayed view, which may be out of date.
+fn mark_unconfirmed(view: &mut View) {
+    if let Some(activity) = &mut view.activity {
+        activity.is_confirmed = false;
+        if view.leader_id == 0 {
+            activity.running_since_ms = u64::MAX;
+        }
+    }
+    view.leader_id = 0;
 }
 
 /// Handles a leader's `view` on a node that has long been without a leader.
@@ -238,7 +251,8 @@ fn has_quorum_left(shared: &Shared, consensus: &Consensus, own: &View) -> bool {
     })
 }
 
-/// `None` if Raft has stopped.
+/// Whether this node can follow the history that `promotion` began without losing a committed
+/// entry. It may fence the node. `None` if Raft has stopped or the log is empty.
 async fn can_follow(
     shared: &Shared,
     consensus: &Consensus,
@@ -250,13 +264,15 @@ async fn can_follow(
     if !is_member(shared, view) {
         return Some(false);
     }
-    // It has applied its whole log, with entries that may never have been committed.
+
+    // A superseded node has applied its whole log, with entries that may never have been
+    // committed. So the new history must contain all of it.
     if local.regions.is_superseded() {
         let can_vote = epoch_of(vote_term(consensus)) <= epoch;
         return Some(can_vote && lineage::contains(promotion, consensus.log.last()?) == Some(true));
     }
 
-    // First, so that the old leader cannot commit more here afterwards.
+    // Fence before reading the commit index, so that the old leader cannot advance it afterwards.
     stop_elections(shared, consensus, epoch);
     drop(consensus.raft.append_entries(fence(first_term(epoch))).await.ok()?);
     let committed = consensus.raft.with_raft_state(|state| state.local_committed().map(from_raft));
@@ -268,14 +284,16 @@ async fn can_follow(
     let logged = regions::promotion(&membership);
     let last = consensus.log.last()?;
     let elected = logged.filter(|logged| logged.term < last.term.0);
-    let Some(kept) = committed.max(elected.map(|elected| LogId::new(elected.term, 0))) else {
-        return Some(true);
-    };
+    let elected_start = elected.map(|elected| LogId::new(elected.term, 0));
+    let Some(must_keep) = committed.max(elected_start) else { return Some(true) };
 
+    // The new history must contain that entry. If its promotion cannot tell, the point where the
+    // two histories diverge decides.
     let applied = local.applied_members.get();
-    let is_before_fork = lineage::fork(promotion, elected.or(applied.promotion()), kept)
-        .is_some_and(|fork| Some(kept) <= fork.base.map(lineage::log_id));
-    Some(logged == Some(promotion) || lineage::contains(promotion, kept).unwrap_or(is_before_fork))
+    let is_before_fork = lineage::fork(promotion, elected.or(applied.promotion()), must_keep)
+        .is_some_and(|fork| Some(must_keep) <= fork.base.map(lineage::log_id));
+    let is_in_log = logged == Some(promotion);
+    Some(is_in_log || lineage::contains(promotion, must_keep).unwrap_or(is_before_fork))
 }
 
 fn vote_term(consensus: &Consensus) -> u64 {
@@ -288,33 +306,37 @@ pub(super) fn stop_elections(shared: &Shared, consensus: &Consensus, epoch: u64)
     consensus.raft.runtime_config().elect(false);
 }
 
+/// Marks this node as superseded by the group in `view`, and stores that for the next start.
 async fn set_successor(shared: &Shared, view: View) {
-    // The fields that change all the time are not stored. Such a view supersedes only a replica
-    // that has stored no message since the promotion.
-    let durable = |view: &View| {
-        let mut view = view.clone();
-        view.leader_id = 0;
-        view.activity = view.activity.map(|_| Activity::default());
-        view
-    };
-    let stored = durable(&view);
-    let before = shared.reports.known().successor.replace(Heard::now(view));
+    let stored = durable_part(&view);
+    let previous = shared.reports.known().successor.replace(Heard::now(view));
     shared.local.regions.supersede();
 
-    if before.is_none() {
+    if previous.is_none() {
         tracing::error!(
             "a failover or a restore has superseded this replica: it acknowledges nothing, and \
              keeps its data. See mqadmin exportLostMessages and rejoinStandby \
              (docs/operations/standby.md#the-way-back)"
         );
     }
-    if before.is_none_or(|before| durable(&before.value) != stored) {
+
+    // Reports repeat, so the file is written only when its content changes.
+    if previous.is_none_or(|previous| durable_part(&previous.value) != stored) {
         let data_dir = shared.config.data_dir.clone();
         let result = run_blocking_log(move || Ok(store(&data_dir, &stored))).await;
         if let Ok(Err(error)) = result {
             tracing::error!(error = %ErrorChain(&error), "failed to record that this replica is superseded");
         }
     }
+}
+
+/// `view` without the fields that change all the time. Such a view supersedes only a replica that
+/// has stored no message since the promotion.
+fn durable_part(view: &View) -> View {
+    let mut view = view.clone();
+    view.leader_id = 0;
+    view.activity = view.activity.map(|_| Activity::default());
+    view
 }
 
 /// Lets a superseded node take part in Raft again. Its vote still keeps it from its old epoch.
@@ -343,12 +365,16 @@ pub(super) async fn reinstate(shared: &Shared) -> Result<(), Status> {
 pub(super) async fn freeze(shared: &Shared, consensus: &Consensus, lowest_epoch: u64) {
     let epoch = lowest_epoch.max(shared.local.regions.epoch() + 1);
     stop_elections(shared, consensus, epoch);
+
     let term = vote_term(consensus);
     let marks = consensus.log.watermarks.marks();
-    if term >= first_term(epoch) && marks.committed == marks.last {
+    let is_frozen = term >= first_term(epoch) && marks.committed == marks.last;
+    if is_frozen {
         return;
     }
 
+    // One empty append does both: its higher term ends any leadership, and its commit index is the
+    // end of the log.
     let last = consensus.log.last().map(to_raft);
     let request = fence(first_term(epoch).max(term + 1));
     let request = AppendEntriesRequest { prev_log_id: last, leader_commit: last, ..request };

@@ -56,11 +56,14 @@ impl Changer {
     ) -> Result<ChangeOutcome, ChangeError> {
         let guard = self.change_lock.take(&change.to_string())?;
         let text = change.to_string();
+
+        // The task owns the lock, so a change that outlasts the deadline still excludes the next.
         let task = tokio::spawn(async move {
             let result = self.execute_locked(&change).await;
             drop(guard);
             result
         });
+
         match timeout_at(deadline, task).await {
             Ok(Ok(result)) => result,
             // The task panicked or was aborted: the node is stopping.
@@ -77,6 +80,7 @@ impl Changer {
         for step in steps {
             self.take_step(step, change).await?;
         }
+
         let membership = self.membership();
         let members = membership::members(&membership);
         self.tracker.refresh(false);
@@ -104,14 +108,7 @@ impl Changer {
                 Ok(steps) => return Ok(steps),
                 Err(error) => error,
             };
-            let is_transient = matches!(
-                &error,
-                ChangeError::Busy(_)
-                    | ChangeError::Refused(
-                        ChangeRefusal::NoQuorum { .. } | ChangeRefusal::NotConnected { .. }
-                    )
-            ) || matches!(&error, ChangeError::Refused(ChangeRefusal::Lags { lag, .. }) if lag.is_small());
-            if !is_transient || Instant::now() >= deadline {
+            if !is_transient(&error) || Instant::now() >= deadline {
                 return Err(error);
             }
             sleep(RETRY_INTERVAL).await;
@@ -151,12 +148,14 @@ impl Changer {
         if metrics.current_leader != Some(self.local.node.0) || metrics.replication.is_none() {
             return Err(ChangeError::NotLeader);
         }
+
+        // Raft allows one change at a time: the last one must be committed, and not joint.
         let membership = stored.membership().clone();
-        if membership.get_joint_config().len() > 1
-            || metrics.committed_membership_config.log_id() != stored.log_id()
-        {
+        let is_joint = membership.get_joint_config().len() > 1;
+        if is_joint || metrics.committed_membership_config.log_id() != stored.log_id() {
             return Err(ChangeError::Busy("an earlier change is being completed".into()));
         }
+
         let highest = self.local.applied_members.highest().max(membership::highest_of(&membership));
         self.tracker.refresh(false);
         let statuses = self.tracker.tracks.statuses(&self.presence);
@@ -257,6 +256,18 @@ impl Changer {
             }));
         }
         Ok(from.client_addr)
+    }
+}
+
+/// Whether a change that failed with `error` may be allowed a moment later.
+fn is_transient(error: &ChangeError) -> bool {
+    match error {
+        ChangeError::Busy(_)
+        | ChangeError::Refused(
+            ChangeRefusal::NoQuorum { .. } | ChangeRefusal::NotConnected { .. },
+        ) => true,
+        ChangeError::Refused(ChangeRefusal::Lags { lag, .. }) => lag.is_small(),
+        _ => false,
     }
 }
 
