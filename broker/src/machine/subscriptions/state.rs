@@ -145,7 +145,7 @@ impl Subscriptions {
         let mut all = Self { limits, ..Self::default() };
         keys::subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
         keys::handover::load(kv, |group, topic, finished| {
-            all.put_finished(group, topic, finished)
+            all.put_finished(group, topic, finished);
         })?;
         keys::progress::load(kv, |(group, topic, queue), next| {
             all.set_next(group, topic, queue, next);

@@ -382,7 +382,7 @@ mod naive {
                 let value = found(&parts[0]);
                 let low = found(&parts[1]);
                 let high = || found(&parts[2]);
-                if not {
+                if *not {
                     either(ordered(&value, &low, &[-1]), || ordered(&value, &high(), &[1]))
                 } else {
                     both(ordered(&value, &low, &[0, 1]), || ordered(&value, &high(), &[-1, 0]))

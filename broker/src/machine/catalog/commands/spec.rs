@@ -83,7 +83,7 @@ impl Encoding for Box<PutTopicSpec> {
             out.put_u64(retention.bytes);
         });
         versioned(out, self.attributes.as_ref(), |out, attributes| {
-            encode_topic_attributes(out, *attributes)
+            encode_topic_attributes(out, *attributes);
         });
     }
 
