@@ -200,13 +200,13 @@ build: programs ## all binaries: shipped, fault suite, demo and benchmarks
 		"$(PROGRAMS)/broker-faults" ../debug
 
 programs: release programs-test
-	$(BUILD_TEST) --bin jepsen --bin jepsen-sim
+	$(BUILD_TEST) --bin jepsen-sim
 	@install -CDt "$(PROGRAMS)" $(SHIPPED:%="$(RELEASE)/%") "$(TARGET)"/debug/{jepsen,jepsen-sim}
 	@install -C "$(PROGRAMS)-test/broker" "$(PROGRAMS)/broker-faults"
 
 # Links in a directory of their own, because `make build` puts the shipped binaries into debug/.
 programs-test: packages
-	$(BUILD_TEST) $(SHIPPED:%=--bin %) --bin install_clients
+	$(BUILD_TEST) $(SHIPPED:%=--bin %) --bin install_clients --bin jepsen
 	@mkdir -p "$(PROGRAMS)-test"
 	@cd "$(TARGET)/debug" && ln -f $(SHIPPED) install_clients "$(PROGRAMS)-test"
 

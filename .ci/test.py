@@ -26,7 +26,7 @@ CARGO = str(ROOT / ".ci/cargo")
 CARGO_TEST = [CARGO, "test", "--locked", "--workspace", "--all-features"]
 
 # These start first, so that the run does not end with one of them alone.
-SLOW = re.compile(r"conformance|java|official|shipped|state_model|jepsen/suite|tests/console|under_load::|sdk::")
+SLOW = re.compile(r"conformance|java|official|shipped|state_model|jepsen/suite|jepsen/sim|tests/console|under_load::|sdk::")
 # Beyond MIN_JOBS, one starts after each SAMPLE_SECONDS in which the CPUs were idle for this share.
 MIN_JOBS = 4
 SAMPLE_SECONDS = 0.3
@@ -58,7 +58,7 @@ class Job:
 def name_of(manifest: str, target: dict[str, Any]) -> str:
     """For example `broker/lib`, `broker/edge` or `cli/bin/mqadmin`."""
     names = {"lib": "lib", "bin": f"bin/{target['name']}"}
-    return f"{Path(manifest).parent.name}/{names.get(target['kind'][0], target['name'])}"
+    return f"{Path(manifest).parent.relative_to(ROOT)}/{names.get(target['kind'][0], target['name'])}"
 
 
 def may_match(root_file: Path, filters: list[str]) -> bool:

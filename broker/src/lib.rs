@@ -3,18 +3,19 @@
 //! [`server::Server`] starts and stops a broker. The public modules are re-exports. The code is in
 //! layers, each of which uses only those before it, as `docs/architecture.md` describes:
 //!
-//! | folder | holds |
-//! |---|---|
-//! | `store` | the key-value store and the data directory |
-//! | `machine` | the state machine: each feature's commands, records and state |
-//! | `monitoring` | metrics |
-//! | `settings` | flags and settings |
-//! | `tier` | the format, cached reads and checks of tiered objects |
-//! | `replica` | role, proposals, reads of the state and the log, errors |
-//! | `operations` | each feature's requests and background tasks |
-//! | `api` | the gRPC, classic and admin adapters, and status codes |
-//! | `node` | start-up, backup and restore, registration, HTTP endpoints |
-//! | `compat` | the public paths and names |
+//! | crate | folder | holds |
+//! |---|---|---|
+//! | `broker-state` | `store` | the key-value store and the data directory |
+//! | | `machine` | the state machine: each feature's commands, records and state |
+//! | `broker-service` | `monitoring` | metrics |
+//! | | `settings` | flags and settings |
+//! | | `tier` | the format, cached reads and checks of tiered objects |
+//! | | `replica` | role, proposals, reads of the state and the log, errors |
+//! | | `operations` | each feature's requests and background tasks |
+//! | | `api` | the gRPC, classic and admin adapters, and status codes |
+//! | | `offline` | `broker inspect` and `broker restore` |
+//! | `broker` | `node` | start-up, backup, registration, HTTP endpoints |
+//! | | `compat` | the public paths and names |
 //!
 //! Invariants:
 //! - a request succeeds only after its command is durable on a quorum and applied here;
@@ -24,17 +25,20 @@
 //! - only [`grpc::status`] names a RocketMQ code.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 #![cfg_attr(test, allow(unexpected_cfgs, reason = ".ci/rustc sets count_steps"))]
+#![cfg_attr(test, allow(unreachable_pub, reason = "the lower layers are private modules here"))]
 
-mod api;
 mod compat;
-mod machine;
-mod monitoring;
 mod node;
-mod operations;
-mod replica;
-mod settings;
-mod store;
-mod tier;
+
+#[cfg(not(test))]
+use broker_service::{
+    api, monitoring, offline, operations, replica, service_compat, settings, tier,
+};
+#[cfg(not(test))]
+use broker_state::{machine, state_compat, store};
+
+#[cfg(test)]
+include!("lower_layers_test.rs");
 
 /// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
 #[doc(hidden)]

@@ -12,7 +12,7 @@ use std::{
 
 use axum::http::StatusCode;
 use futures::{StreamExt, future::BoxFuture, stream};
-use gateway::{
+use gateway_core::{
     admin::{NodeAdmin, Origin},
     auth::Access,
     transport::Transport,

@@ -1,6 +1,6 @@
 //! The console's settings, the same on both servers.
 
-use gateway::layers::{Key, key};
+use gateway_core::layers::{Key, key};
 
 /// Documents `console`.
 pub const CONSOLE_KEY: Key = key(

@@ -1,112 +1,34 @@
 //! The access point that brokers and NameServers share: any of them serves any client.
 //!
-//! A request passes through these modules in order:
-//!
-//! | module | purpose |
-//! |---|---|
-//! | [`listener`] | accepts connections: PROXY protocol, TLS, node authentication |
-//! | `grpc`, [`server`] | protocol adapter: decodes the request and its credentials, encodes the response |
-//! | [`remoting`] | the same for the classic remoting protocol |
-//! | [`auth`] | authenticates the caller, authorizes the request |
-//! | `routing`, [`admin`] | chooses the broker groups that serve it |
-//! | `forward`, [`local`] | runs it on their leaders: another node, or this one |
-//!
-//! They use:
-//!
-//! | module | purpose |
-//! |---|---|
-//! | [`directory`] | leaders and topics, learned from NameServers and from the node itself |
-//! | `clients` | connected clients, and the sessions that report them to leaders |
-//! | [`capacity`] | the limits on the buffers and long polls of the whole node |
-//! | [`transport`] | certificates, the cluster secret, and connections to other nodes |
-//! | `audit` | the log and counters of refusals and administrative changes |
-//! | [`status`] | the RocketMQ codes of the gateway's own refusals |
-//! | `process` | settings, logging and metrics endpoints |
-//! | `supervisor` | systemd's notification protocol |
-//!
-//! Invariants:
-//! - with access control on, a request that was not authorized is not routed;
-//! - a request is forwarded at most once;
-//! - a request that may have been executed never ends as *not applied*;
-//! - every wait is bounded, and ends early when the directory changes;
-//! - dropping a client's stream cancels its requests.
-//!
-//! Generic code and the body of an `async fn` are compiled in the crate that uses them. To keep
-//! this crate from being compiled again in each server, its generic public types only wrap trait
-//! objects, and large futures are boxed before they leave it.
-#![cfg_attr(not(test), warn(clippy::unwrap_used))]
+//! This crate only lists the public paths. The code is in two crates that are no interface:
+//! `gateway-core`, whose overview follows a request through the modules, and `gateway-remoting`,
+//! the adapter for the classic protocol.
 
-mod access_point;
-pub mod admin;
-mod audit;
-pub mod auth;
-mod caller;
-pub mod capacity;
-mod clients;
-mod compat;
-mod config;
-mod delegate;
-pub mod directory;
-mod forward;
-mod gateway;
-mod grpc;
-pub mod listener;
-pub mod local;
-mod namespace;
-mod process;
-pub mod remoting;
-mod routing;
-mod security;
-pub mod status;
-mod supervisor;
-pub mod transport;
+/// The adapter for RocketMQ's classic remoting protocol. See `docs/remoting.md`.
+pub mod remoting {
+    pub use gateway_core::remoting::{
+        ADVERTISE_KEY, Compression, ROUTE_KEY, RemotingConfig, RemotingRoute, VIP_KEY, decompress,
+        gunzip,
+    };
+    pub use gateway_remoting::Remoting;
+}
 
 /// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::{
-        admin::{audit::record::audit_broker_change, declaration::AdminRequest},
-        auth::store::confirm_users,
-        directory::{remote::is_known_leaderless, table::REBUILT_VERSION},
-        forward::{
-            handover::HandoverClient, registrations::RegistrationFetcher,
-            succession::SuccessionClient,
-        },
-        gateway::{
-            classic_connections, divert_clients, has_session, release_clients, serve_clients,
-        },
-        listener::silent::SilentPorts,
-        process::{build_info, log_level::mute_library, memory},
-        remoting::{
-            client_reset::client_reset, latency::RequestLatencies,
-            lost_pulls::service::PullService, measure_requests,
-        },
-    };
-
-    /// systemd's notification protocol.
-    pub mod supervisor {
-        pub use crate::supervisor::{
-            Failure, Readiness, record_ready_stop, report_failure, report_readiness, start_failure,
-        };
-    }
+    pub use gateway_core::internal::*;
+    pub use gateway_remoting::{PullService, measure_requests};
 }
 
-pub use self::{
-    admin::{AdminFanout, AdminSwitch, OfficialAdmin, Protected},
-    caller::{Caller, DEADLINE_MAX, NO_DEADLINE},
-    clients::settings,
-    compat::*,
-    config::{CLIENTS_MAX, Config, HOLD, RouteMode, UnknownRouteMode},
-    directory::{Directory, GroupView, MemberView, RemoteDirectory, SharedDirectory, TopicRoute},
-    forward::{hops::Hops, read_index::ReadIndexClient},
-    gateway::Gateway,
-    grpc::{admission::Admission, rules::is_administrative_change, server},
-    listener::{Io, TlsConfig},
-    local::{LeaderError, Local, NoLocal, PullStream, ReceiveStream},
-    process::{
-        blocking::run_blocking, http_endpoints, layers, log_level::LogLevel, logging, otlp,
-        panic::exit_on_panic, server_config,
-    },
-    routing::{endpoints::DialledAuthority, placement::fifo_queue},
-    security::{Security, SecurityConfig, SecurityError},
+pub use gateway_core::{
+    AdminFanout, AdminSwitch, Admission, CLIENTS_MAX, Caller, Config, DEADLINE_MAX,
+    DialledAuthority, Directory, Gateway, GroupView, HOLD, Hops, Io, LeaderError, Local, LogLevel,
+    MemberView, NO_DEADLINE, NoLocal, OfficialAdmin, Protected, PullStream, ReadIndexClient,
+    ReceiveStream, RemoteDirectory, RouteMode, Security, SecurityConfig, SecurityError,
+    SharedDirectory, TlsConfig, TopicRoute, UnknownRouteMode, admin, auth, capacity,
+    declare_settings, directory, exit_on_panic, fifo_queue, http_endpoints,
+    is_administrative_change, layers, listener, local, logging, otlp, run_blocking, server,
+    server_config, settings, status, transport,
 };
+#[doc(hidden)]
+pub use gateway_core::{Dialled, Miss, Shared, off_thread, pages, released_settings};

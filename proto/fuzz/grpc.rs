@@ -3,7 +3,7 @@
 #![no_main]
 
 #[allow(dead_code, reason = "the gateway uses the rest")]
-#[path = "../../gateway/src/remoting/compression/mod.rs"]
+#[path = "../../gateway/core/src/remoting/compression/mod.rs"]
 mod compression;
 
 use std::fmt::{Debug, Display};

@@ -74,6 +74,8 @@ def variant(tagged: Json) -> tuple[str, Json]:
 
 class Crate:
     def __init__(self, file: Path) -> None:
+        # The inner crates by name. Their items are an interface only where another crate exports them.
+        self.inner: dict[str, Crate] = {}
         self.json: Json = json.loads(file.read_text())
         if self.json["format_version"] != FORMAT_VERSION:
             raise ValueError(
@@ -81,6 +83,10 @@ class Crate:
             )
         self.root: Json = self.item(self.json["root"])
         self.name: str = self.root["name"]
+        self.ids: dict[tuple[str, ...], int] = {
+            (summary["kind"], *summary["path"]): int(id)
+            for id, summary in self.json["paths"].items()
+        }
 
     def item(self, id: int) -> Json:
         """None for an item of another crate."""
@@ -92,20 +98,32 @@ class Crate:
             raise Unnameable(f"a private item of {self.name}")
         return tuple(summary["path"])
 
-    def exports(self, module: Json, prefix: str) -> Iterator[tuple[str, Json]]:
+    def resolve(self, id: int) -> tuple["Crate", Json]:
+        """The target of a `use` and its crate. The item is None unless it is here or in an inner crate."""
+        summary = self.json["paths"].get(str(id))
+        owner = self.inner.get(summary["path"][0]) if summary else None
+        if owner is None:
+            return self, self.item(id)
+
+        own_id = owner.ids.get((summary["kind"], *summary["path"]))
+        return owner, None if own_id is None else owner.item(own_id)
+
+    def exports(self, module: Json, prefix: str) -> Iterator[tuple[str, "Crate", Json]]:
         """Every public path below a module, with its item. A crate's `internal` is no interface."""
         for item in map(self.item, module["inner"]["module"]["items"]):
-            name, use = item["name"], item["inner"].get("use")
+            name, owner, use = item["name"], self, item["inner"].get("use")
             if use:
-                name, item = use["name"], self.item(use["id"])
+                name = use["name"]
+                owner, item = self.resolve(use["id"])
             if name == "internal" and module is self.root:
                 continue
             if use and use["is_glob"]:
-                yield from self.exports(item, prefix)
+                yield from owner.exports(item, prefix)
                 continue
-            yield f"{prefix}::{name}", item
+
+            yield f"{prefix}::{name}", owner, item
             if item and "module" in item["inner"]:
-                yield from self.exports(item, f"{prefix}::{name}")
+                yield from owner.exports(item, f"{prefix}::{name}")
 
 
 class Names:
@@ -115,9 +133,10 @@ class Names:
         self.paths: dict[tuple[str, ...], str] = {}
         for crate in crates:
             exports = crate.exports(crate.root, crate.name)
-            for path, item in sorted(exports, key=lambda export: (export[0].count(":"), export[0])):
+            shortest_first = sorted(exports, key=lambda export: (export[0].count(":"), export[0]))
+            for path, owner, item in shortest_first:
                 if item and variant(item["inner"])[0] in ("struct", "enum", "trait", "type_alias"):
-                    self.paths.setdefault(crate.definition(item["id"]), path)
+                    self.paths.setdefault(owner.definition(item["id"]), path)
 
     def of(self, definition: tuple[str, ...]) -> str:
         if definition in self.paths:

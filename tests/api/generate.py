@@ -4,6 +4,7 @@ import argparse
 import json
 import os
 import subprocess
+from collections import Counter
 from pathlib import Path
 
 from crates import Crate, Names
@@ -13,27 +14,41 @@ HERE = Path(__file__).resolve().parent
 
 
 def document(source: Path) -> list[Crate]:
-    """Runs rustdoc on every library of the workspace in `source`."""
+    """Runs rustdoc on every library of the workspace in `source`, and returns the public ones."""
     cargo = source / ".ci/cargo"
-    command = [str(cargo), "doc", "--locked", "--workspace", "--lib", "--no-deps", "--all-features"]
-    subprocess.run(
-        command, cwd=source, env={**os.environ, "RUSTDOC": str(HERE / "rustdoc")}, check=True
-    )
     metadata = json.loads(
         subprocess.check_output([cargo, "metadata", "--format-version=1", "--no-deps"], cwd=source)
     )
-    targets = [target for package in metadata["packages"] for target in package["targets"]]
+    libraries = {
+        target["name"]: package["metadata"] or {}
+        for package in metadata["packages"]
+        for target in package["targets"]
+        if "lib" in target["kind"]
+    }
+    inner = [name for name, notes in libraries.items() if notes.get("inner")]
+
+    command = [str(cargo), "doc", "--locked", "--workspace", "--lib", "--no-deps", "--all-features"]
+    environment = {**os.environ, "RUSTDOC": str(HERE / "rustdoc"), "INNER_CRATES": " ".join(inner)}
+    subprocess.run(command, cwd=source, env=environment, check=True)
+
     documents = Path(metadata["target_directory"]) / "doc"
-    return [
-        Crate(documents / f"{target['name']}.json") for target in targets if "lib" in target["kind"]
-    ]
+    return link([Crate(documents / f"{name}.json") for name in libraries], inner)
+
+
+def link(crates: list[Crate], inner: list[str]) -> list[Crate]:
+    """Lets each crate find the items of the `inner` ones, and returns the others."""
+    by_name = {crate.name: crate for crate in crates if crate.name in inner}
+    for crate in crates:
+        crate.inner = by_name
+
+    return [crate for crate in crates if crate.name not in inner]
 
 
 def write(crates: list[Crate], out: Path) -> None:
     names = Names(crates)
     out.mkdir(parents=True, exist_ok=True)
     for crate in crates:
-        uses = Uses(crate, names)
+        uses = Uses(crate, names, Counter())
         file = out / f"{crate.name}.rs"
         earlier = file.read_text().splitlines() if file.exists() else []
         lines = list(dict.fromkeys([*(it for it in earlier if not it.startswith("//")), *uses.lines()]))

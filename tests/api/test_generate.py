@@ -1,12 +1,13 @@
 """The generated uses reject each kind of break of a sample crate, and accept compatible changes."""
 
+import os
 import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 
 from crates import Crate
-from generate import HERE, write
+from generate import HERE, link, write
 
 SAMPLE = """
 mod private { #[derive(Clone)] pub struct Moved; }
@@ -133,3 +134,36 @@ class GeneratedUses(unittest.TestCase):
         for name, change in COMPATIBLE.items():
             with self.subTest(name):
                 self.assertEqual("", self.errors(*change))
+
+
+INNER = """
+pub mod layer {
+    pub struct State { pub size: u8, #[doc(hidden)] pub cache: u8 }
+    impl State { pub fn read(&self) {} #[doc(hidden)] pub fn repair(&self) {} }
+    pub struct Unexported;
+}
+"""
+
+
+class InnerCrates(unittest.TestCase):
+    def test_only_exported_items_and_their_visible_members_are_used(self) -> None:
+        out = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (out / "inner.rs").write_text(INNER)
+        (out / "outer.rs").write_text("pub use inner::layer::State;")
+        rustc = ["rustc", *OPTIONS, "--emit=metadata", f"--out-dir={out}", out / "inner.rs"]
+        subprocess.run(rustc, cwd=HERE, check=True)
+
+        for name in ("inner", "outer"):
+            extern = [f"--extern=inner={out}/libinner.rmeta"] if name == "outer" else []
+            environment = {**os.environ, "INNER_CRATES": "inner", "CARGO_CRATE_NAME": name}
+            rustdoc = [HERE / "rustdoc", *OPTIONS, *extern, "-o", out, out / f"{name}.rs"]
+            subprocess.run(rustdoc, cwd=HERE, env=environment, check=True)
+        crates = [Crate(out / "inner.json"), Crate(out / "outer.json")]
+        write(link(crates, ["inner"]), out / "generated")
+
+        self.assertEqual(["outer.rs"], [file.name for file in (out / "generated").iterdir()])
+        uses = (out / "generated/outer.rs").read_text()
+        self.assertIn("<outer::State>::read(", uses)
+        self.assertIn("outer::State { size: f0, .. }", uses)
+        for private in ("repair", "cache", "Unexported", "inner::"):
+            self.assertNotIn(private, uses)

@@ -30,27 +30,27 @@ def function(
 
 
 class Uses:
-    def __init__(self, crate: Crate, names: Names) -> None:
+    def __init__(self, crate: Crate, names: Names, unnameable: Counter[str]) -> None:
         self.crate = crate
         self.syntax = Syntax(crate, names)
         # The types and traits that could not be written, and how many uses that weakened.
-        self.unnameable: Counter[str] = Counter()
+        self.unnameable = unnameable
 
     def lines(self) -> Iterator[str]:
         seen = set()
-        for path, item in sorted(
+        for path, owner, item in sorted(
             self.crate.exports(self.crate.root, self.crate.name), key=lambda export: export[0]
         ):
             path = "::".join(map(identifier, path.split("::")))
             if (
                 item is None
-                or item["id"] in seen
+                or (owner.name, item["id"]) in seen
                 or variant(item["inner"])[0] in ("module", "macro", "variant")
             ):
                 yield f"use {path} as _;"
             else:
-                seen.add(item["id"])
-                yield from self.item(path, item)
+                seen.add((owner.name, item["id"]))
+                yield from Uses(owner, self.syntax.names, self.unnameable).item(path, item)
 
     def item(self, path: str, item: Json) -> Iterator[str]:
         kind, it = variant(item["inner"])

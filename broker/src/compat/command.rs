@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use crate::machine::apply::table;
 
-pub use crate::compat::outcome::{Effect, Outcome, Rejection};
 pub use crate::machine::apply::mark::Mark;
 pub use crate::machine::base::codec::DecodeError;
 pub use crate::machine::base::level::RaiseLevel;
@@ -45,6 +44,7 @@ pub use crate::machine::transactions::commands::{
     Resolver, Verdict,
 };
 pub use crate::machine::users::commands::PutUser;
+pub use crate::state_compat::outcome::{Effect, Outcome, Rejection};
 
 #[doc(hidden)]
 pub use self::{

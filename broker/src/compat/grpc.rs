@@ -14,7 +14,7 @@ pub mod status {
     use gateway::LeaderError;
     use proto::v2;
 
-    use crate::{api, compat::error::Error};
+    use crate::{api, service_compat::error::Error};
 
     pub use crate::api::status::{common, misplaced, no_new_message, ok};
 
@@ -23,11 +23,11 @@ pub mod status {
 
     /// The status for the client. Returns `Err` for errors that the gateway handles.
     pub fn for_client(error: &Error) -> Result<v2::Status, LeaderError> {
-        api::status::for_client(&error.to_current())
+        api::status::for_client(&error.clone().into())
     }
 
     /// Like [`for_client`], but with a status for every error.
     pub fn of(error: &Error) -> v2::Status {
-        api::status::of(&error.to_current())
+        api::status::of(&error.clone().into())
     }
 }

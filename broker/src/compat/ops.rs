@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{compat::error::Error, operations::delivery::pop::receive};
+use crate::{operations::delivery::pop::receive, service_compat::error::Error};
 
 pub use crate::operations::broker::Broker;
 pub use crate::operations::catalog::groups::GroupSpec;
@@ -24,6 +24,7 @@ pub use crate::replica::tunables::{RetentionSettings, TransactionSettings, Tunab
 pub use crate::replica::view::log::View;
 pub use crate::replica::view::retention::Head;
 pub use crate::replica::{LOOKUP_TIMEOUT, ReadConsistency, Settings};
+pub use crate::service_compat::broker::Acknowledged;
 
 #[doc(hidden)]
 pub use self::{
@@ -32,9 +33,6 @@ pub use self::{
     PendingPop as Taking, QueryResult as Answer, ReadConsistency as Reading,
     ReceiveRequest as Poll,
 };
-
-/// One result for each receipt handle of an ack.
-pub type Acknowledged = Vec<Result<(), Error>>;
 
 /// The invisible duration of a call's deliveries.
 pub fn invisible_duration(

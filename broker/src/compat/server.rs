@@ -11,6 +11,7 @@ use raft::Runtimes;
 
 use crate::node::server::error::{ServerError as Current, is_removal};
 use crate::node::server::{start, wait_for_failure};
+use crate::service_compat::config::{Config, Loaded};
 use crate::settings::EffectiveConfig;
 use crate::{store, store::data_dir::DataDirError};
 
@@ -39,6 +40,16 @@ impl Server {
         log: LogLevel,
     ) -> BoxFuture<'static, Result<Server, ServerError>> {
         start(runtimes, effective, log).map_err(ServerError::from).boxed()
+    }
+
+    /// Like [`Self::start_with`], for settings that were built in code.
+    pub async fn start(config: Config) -> Result<Server, ServerError> {
+        Server::start_logging(config.into(), LogLevel::default()).await
+    }
+
+    #[doc(hidden)]
+    pub async fn start_logging(loaded: Loaded, log: LogLevel) -> Result<Server, ServerError> {
+        Server::start_with(EffectiveConfig::new(loaded), log).await
     }
 
     /// Waits until the broker fails. After [`ServerError::StateDamaged`] a restart can recover.

@@ -1,6 +1,5 @@
 //! The deterministic state machine.
 
-pub use crate::compat::machine::{Applied, Machine};
 pub use crate::machine::apply::adapter::SharedState;
 pub use crate::machine::apply::entries::Error;
 pub use crate::machine::base::hasher::Digest;
@@ -13,6 +12,7 @@ pub use crate::machine::views::offsets::{Backlog, Consumption};
 pub use crate::machine::views::retention::{MessageLocation, ReferenceCursor, RetentionStats};
 pub use crate::machine::views::timers::{PendingTimer, TimerPage};
 pub use crate::machine::views::transactions::{Transaction, Unresolved};
+pub use crate::state_compat::machine::{Applied, Machine};
 
 #[doc(hidden)]
 pub use self::{

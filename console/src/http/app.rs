@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use gateway::auth::Authorizer;
+use gateway_core::auth::Authorizer;
 
 use super::{session::Session, throttle::Throttle, tokens::Tokens};
 use crate::{api::Services, plan::Pending};

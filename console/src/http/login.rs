@@ -8,7 +8,7 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Redirect, Response},
 };
-use gateway::{HOLD, auth::Access};
+use gateway_core::{HOLD, auth::Access};
 use minijinja::context;
 
 use super::{App, Params, Peer, session::Session};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use gateway::auth::{Access, Authorizer, Denial, Signature, UserStore};
+use gateway_core::auth::{Access, Authorizer, Denial, Signature, UserStore};
 use hmac::{Hmac, KeyInit, Mac};
 use proto::users::Record;
 use sha1::Sha1;

@@ -15,7 +15,7 @@ const HEX_COLUMNS: usize = 16;
 pub(crate) fn plain(message: &v2::Message) -> Cow<'_, [u8]> {
     let system = message.system_properties.as_ref();
     let is_gzip = system.is_some_and(|system| system.body_encoding() == Encoding::Gzip);
-    let plain = is_gzip.then(|| gateway::remoting::gunzip(&message.body)).flatten();
+    let plain = is_gzip.then(|| gateway_core::remoting::gunzip(&message.body)).flatten();
     plain.map_or(Cow::Borrowed(&message.body[..]), Cow::Owned)
 }
 

@@ -9,6 +9,5 @@ mod edit;
 mod files;
 mod mutations;
 mod program;
-mod simulation;
 mod sound;
 mod world;

@@ -8,24 +8,42 @@ use std::path::{Path, PathBuf};
 
 use tests::binaries::repository;
 
-/// The workspace crates that each crate may use. `jepsen` is a black-box test: only its simulation
-/// links the servers.
-const DEPENDENCIES: [(&str, &[&str]); 12] = [
+/// The workspace crates that each crate may use, by their folders. `jepsen` is a black-box test:
+/// only its simulation links the servers.
+const DEPENDENCIES: [(&str, &[&str]); 18] = [
     ("proto", &[]),
     ("commitlog", &[]),
     ("raft", &["commitlog", "proto"]),
     ("backup", &["commitlog", "proto"]),
-    ("gateway", &["proto"]),
-    ("console", &["gateway", "proto"]),
-    ("broker", &["raft", "backup", "commitlog", "console", "gateway", "proto"]),
+    ("gateway/core", &["proto"]),
+    ("gateway/remoting", &["gateway/core", "proto"]),
+    ("gateway", &["gateway/core", "gateway/remoting"]),
+    ("console", &["gateway/core", "proto"]),
+    ("broker/state", &["raft", "commitlog", "proto"]),
+    (
+        "broker/service",
+        &["broker/state", "raft", "backup", "commitlog", "console", "gateway/core", "proto"],
+    ),
+    (
+        "broker",
+        &[
+            "broker/service",
+            "broker/state",
+            "raft",
+            "backup",
+            "commitlog",
+            "console",
+            "gateway",
+            "proto",
+        ],
+    ),
     ("namesrv", &["console", "gateway", "proto"]),
     ("client", &["proto"]),
     ("cli", &["backup", "client", "proto"]),
-    ("jepsen", &["broker", "namesrv", "gateway", "raft", "commitlog", "proto"]),
-    (
-        "tests",
-        &["broker", "namesrv", "gateway", "raft", "commitlog", "client", "cli", "proto", "jepsen"],
-    ),
+    ("jepsen", &["proto"]),
+    ("jepsen/sim", &["jepsen", "broker", "namesrv", "gateway", "raft", "commitlog", "proto"]),
+    ("tests", &["client", "cli", "proto", "jepsen"]),
+    ("tests/api", &[]),
 ];
 
 /// The names that the top level of the repository must have.
@@ -44,14 +62,14 @@ const TOP_LEVEL: [&str; 9] = [
 /// The main third-party packages, and the crates that must use them.
 const PACKAGE_USERS: [(&str, &[&str]); 9] = [
     ("openraft", &["raft"]),
-    ("tokio", &["raft", "gateway", "broker", "namesrv"]),
-    ("tonic", &["proto", "gateway", "broker", "namesrv"]),
+    ("tokio", &["raft", "gateway/core", "broker", "namesrv"]),
+    ("tonic", &["proto", "gateway/core", "broker", "namesrv"]),
     ("prost", &["proto"]),
-    ("rocksdb", &["broker"]),
+    ("rocksdb", &["broker/state"]),
     ("memmap2", &["commitlog"]),
     ("crc32fast", &["commitlog"]),
     ("serde", &["broker"]),
-    ("tracing", &["commitlog", "raft", "gateway", "broker", "namesrv"]),
+    ("tracing", &["commitlog", "raft", "gateway/core", "broker", "namesrv"]),
 ];
 
 /// A longer file has more than one job.
@@ -59,12 +77,10 @@ const MAX_LINES: usize = 700;
 
 /// A crate's package name. The client's is meant for users' manifests, and `console` is taken by a
 /// dependency.
-fn package(krate: &str) -> &str {
+fn package(krate: &str) -> String {
     match krate {
-        "backup" => "raftmq-backup",
-        "client" => "raftmq-client",
-        "console" => "raftmq-console",
-        other => other,
+        "backup" | "client" | "console" => format!("raftmq-{krate}"),
+        folder => folder.replace('/', "-"),
     }
 }
 
@@ -144,7 +160,8 @@ fn outside(found: Vec<(String, String)>, allowed: &[&str]) -> Vec<(String, Strin
 #[test]
 fn the_workspace_has_exactly_these_crates() {
     let manifest = fs::read_to_string(repository().join("Cargo.toml")).expect("Cargo.toml");
-    let members = manifest.lines().find(|l| l.starts_with("members")).expect("members");
+    let members = manifest.split("members = [").nth(1).and_then(|rest| rest.split(']').next());
+    let members = members.expect("a list of members");
     let members: BTreeSet<&str> = members.split('"').skip(1).step_by(2).collect();
     assert_eq!(members, DEPENDENCIES.iter().map(|(krate, _)| *krate).collect());
 }
@@ -154,18 +171,9 @@ fn crates_have_only_the_allowed_dependencies() {
     for (krate, allowed) in DEPENDENCIES {
         let used = dependencies(krate);
         let ours = DEPENDENCIES.iter().map(|(other, _)| *other);
-        let used: BTreeSet<&str> = ours.filter(|other| used.contains(package(other))).collect();
+        let used: BTreeSet<&str> = ours.filter(|other| used.contains(&package(other))).collect();
         let wrong: Vec<_> = used.iter().filter(|d| !allowed.contains(d)).collect();
         assert!(wrong.is_empty(), "{krate} must not depend on {wrong:?}");
-    }
-}
-
-#[test]
-fn in_jepsen_only_the_simulation_links_the_product() {
-    for product in ["broker::", "raft::", "commitlog::"] {
-        let found = code_with(&format!("use {product}"));
-        let found = found.into_iter().filter(|(file, _)| file.starts_with("jepsen/")).collect();
-        assert_eq!(outside(found, &["jepsen/src/sim/"]), []);
     }
 }
 
@@ -176,7 +184,7 @@ fn servers_log_errors_with_their_causes() {
     let is_server = |file: &str| {
         ["backup", "broker", "console", "gateway", "namesrv", "raft"]
             .iter()
-            .any(|krate| file.starts_with(&format!("{krate}/src/")))
+            .any(|folder| file.starts_with(&format!("{folder}/")) && file.contains("/src/"))
     };
     let mut found = code_with("%error,");
     found.retain(|(file, line)| is_server(file) && !line.contains("= %error,"));
@@ -231,7 +239,7 @@ fn only_raft_knows_openraft() {
 
 #[test]
 fn only_the_key_value_store_knows_rocksdb() {
-    assert_eq!(outside(code_with("rocksdb::"), &["broker/src/store/", "broker/tests/"]), []);
+    assert_eq!(outside(code_with("rocksdb::"), &["broker/state/src/store/", "broker/tests/"]), []);
 }
 
 #[test]
@@ -271,7 +279,7 @@ fn product_code(path: &Path) -> Option<String> {
 
 #[test]
 fn the_state_machine_uses_no_clock_and_no_io() {
-    const FORBIDDEN: [&str; 15] = [
+    const FORBIDDEN: [&str; 14] = [
         "Instant",
         "SystemTime",
         "wall_now",
@@ -286,16 +294,17 @@ fn the_state_machine_uses_no_clock_and_no_io() {
         "rocksdb",
         "Rocks",
         "tracing",
-        "gateway",
     ];
     // Injected bugs, which release builds do not contain.
-    let injected = ["broker/src/machine/apply/entries.rs", "broker/src/machine/timers/fire.rs"];
+    let injected =
+        ["broker/state/src/machine/apply/entries.rs", "broker/state/src/machine/timers/fire.rs"];
     let mut checked = BTreeSet::new();
     let mut found = Vec::new();
-    for path in sources("broker") {
+    for path in sources("broker/state") {
         let name = relative(&path);
         // The adapter to Raft times each apply for a warning.
-        let is_applied = name.starts_with("broker/src/machine/") && !name.ends_with("/adapter.rs");
+        let is_applied =
+            name.starts_with("broker/state/src/machine/") && !name.ends_with("/adapter.rs");
         let Some(code) = product_code(&path).filter(|_| is_applied) else { continue };
         let words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
         found.extend(words.filter(|word| FORBIDDEN.contains(word)).map(|w| format!("{name}: {w}")));
@@ -304,7 +313,10 @@ fn the_state_machine_uses_no_clock_and_no_io() {
     found.sort();
     assert_eq!(found, injected.map(|file| format!("{file}: wall_now")));
     for file in ["timers/commands.rs", "queues/keys/dedupe.rs", "pop/unordered.rs"] {
-        assert!(checked.contains(&format!("broker/src/machine/{file}")), "{file} was not checked");
+        assert!(
+            checked.contains(&format!("broker/state/src/machine/{file}")),
+            "{file} was not checked"
+        );
     }
 }
 
@@ -329,8 +341,8 @@ fn names_rocketmq_code(source: &str) -> bool {
 #[test]
 fn codes_of_rocketmq_are_chosen_in_the_status_files() {
     let allowed = [
-        "broker/src/api/status",
-        "gateway/src/status",
+        "broker/service/src/api/status",
+        "gateway/core/src/status",
         // Clients and tests compare codes too.
         "client/",
         "cli/",
@@ -351,12 +363,15 @@ fn codes_of_rocketmq_are_chosen_in_the_status_files() {
         .filter(|path| product_code(path).is_some_and(|code| names_rocketmq_code(&code)))
         .map(|path| relative(path))
         .collect();
-    assert!(files.iter().any(|file| file == "gateway/src/status.rs"), "the search finds nothing");
+    assert!(
+        files.iter().any(|file| file == "gateway/core/src/status.rs"),
+        "the search finds nothing"
+    );
     files.retain(|file| !allowed.iter().any(|prefix| file.starts_with(prefix)));
     assert!(files.is_empty(), "these files name codes of RocketMQ: {files:#?}");
 
     // The compiler keeps the remoting protocol's codes in their file, as long as they are private.
-    let remoting = repository().join("gateway/src/status/remoting.rs");
+    let remoting = repository().join("gateway/core/src/status/remoting.rs");
     for line in product_code(&remoting).expect("product code").lines().map(str::trim) {
         let exposes_code = line.contains("const ") || line.contains("fn new(");
         assert!(!(line.starts_with("pub") && exposes_code), "this must be private: {line}");
@@ -387,7 +402,9 @@ fn file_names_are_specific() {
 
 #[test]
 fn every_library_warns_of_unwrap() {
-    for (krate, _) in DEPENDENCIES.iter().filter(|(krate, _)| *krate != "tests") {
+    // These are tests, a binary, and a list of re-exports.
+    let exempt = ["tests", "tests/api", "jepsen/sim", "gateway"];
+    for (krate, _) in DEPENDENCIES.iter().filter(|(krate, _)| !exempt.contains(krate)) {
         let lib = fs::read_to_string(repository().join(krate).join("src/lib.rs"));
         let lib = lib.unwrap_or_else(|e| panic!("{krate}/src/lib.rs: {e}"));
         assert!(lib.contains("clippy::unwrap_used"), "{krate}/src/lib.rs");

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use broker::config::{Config, EffectiveConfig};
+use broker_service::{service_compat::config::Config, settings::EffectiveConfig};
 use rustix::process::{Pid, WaitOptions, waitpid};
 use tests::binaries::{self, repository};
 use tests::cluster::CATCH_UP;

@@ -3,8 +3,10 @@
 use std::fs;
 use std::ops::ControlFlow;
 
-use broker::command::QueueLocks;
-use broker::kv::{Family, Kv, Rocks, RocksConfig};
+use broker_state::{
+    machine::QueueLocks,
+    store::{Family, Kv, Rocks, RocksConfig},
+};
 use proto::remoting::{Frame, Ticket};
 use proto::v2::{self, MessageType};
 use serde_json::json;

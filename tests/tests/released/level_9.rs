@@ -4,7 +4,7 @@ use std::fs;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use broker::kv::{Family, Kv, Rocks, RocksConfig};
+use broker_state::store::{Family, Kv, Rocks, RocksConfig};
 use prost::Message as _;
 use proto::v2::{self, MessageType, TransactionResolution};
 use tests::cluster::CATCH_UP;

@@ -10,10 +10,9 @@ use raft::{EmptyNode, NodeId, StagedRestore};
 use raftmq_backup::{Store, StoreUrl};
 use tokio::sync::oneshot;
 
-use super::progress::Note;
-use super::restore::RestoreJob;
 use super::task::BackupTask;
 use crate::{
+    offline::restore::{job::RestoreJob, progress::Note},
     settings::{EffectiveConfig, Size, subcommands::Selection},
     store::data_dir::DataDir,
     tier::rebuild::history,

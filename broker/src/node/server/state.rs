@@ -9,8 +9,8 @@ use tracing::warn;
 
 use super::error::ServerError;
 use crate::machine::Machine;
-use crate::node::memory::store_config;
 use crate::replica::Signals;
+use crate::settings::store::store_config;
 use crate::store::{self, data_dir::DataDir};
 
 /// The opened state machine and its store.

@@ -111,7 +111,7 @@ calls! { Idempotent:
     users::ChangeUserRequest => users::ChangeUserResponse,
 }
 
-// `gateway/src/admin/rpcs.rs` gives the reason for each.
+// `gateway/core/src/admin/rpcs.rs` gives the reason for each.
 calls! { NotIdempotent:
     admin::RedriveDeadLettersRequest => admin::RedriveDeadLettersResponse,
     admin::ResendDeadLettersRequest => admin::ResendDeadLettersResponse,

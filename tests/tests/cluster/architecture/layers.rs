@@ -78,15 +78,25 @@ fn paths_in(code: &str, module: &str) -> Vec<String> {
     paths.iter().filter_map(|path| in_crate(path).or_else(|| absolute(path))).collect()
 }
 
-/// The module path and the code of each file of the broker's library, without tests and `compat`.
+/// The broker's crates, from the bottom up. They name each other's layers as `crate::layer`.
+const CRATES: [&str; 3] = ["broker/state", "broker/service", "broker"];
+
+/// The module path and the code of each file of the broker's libraries, without tests and the
+/// modules of released names.
 fn modules() -> Vec<(String, String)> {
     let module = |path: &PathBuf| {
-        let name = relative(path);
-        let name = name.strip_prefix("broker/src/")?.strip_suffix(".rs")?.trim_end_matches("/mod");
-        let is_outside = ["lib", "main"].contains(&name) || name.starts_with("compat");
-        Some((name.replace('/', "::"), product_code(path).filter(|_| !is_outside)?))
+        let file = relative(path);
+        let name = file.split_once("/src/")?.1.strip_suffix(".rs")?.trim_end_matches("/mod");
+        let layer = name.split('/').next()?;
+        if ["lib", "main"].contains(&layer) || layer.ends_with("compat") {
+            return None;
+        }
+
+        Some((name.replace('/', "::"), product_code(path)?))
     };
-    sources("broker").iter().filter_map(module).collect()
+
+    let files: Vec<PathBuf> = CRATES.into_iter().flat_map(sources).collect();
+    files.iter().filter_map(module).collect()
 }
 
 #[test]
@@ -133,7 +143,8 @@ fn no_feature_adds_methods_to_the_shared_types() {
 
 #[test]
 fn the_broker_calls_none_of_its_released_forwarders() {
-    let forwarders = fs::read_to_string(repository().join("broker/src/compat/broker.rs"));
+    let forwarders =
+        fs::read_to_string(repository().join("broker/service/src/service_compat/broker.rs"));
     let forwarders = forwarders.expect("the forwarders");
     let mut calls = Vec::new();
     for table in forwarders.split("forward!(").skip(1) {

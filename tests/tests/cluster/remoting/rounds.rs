@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use futures::future::join_all;
-use gateway::transport::{Settings, Transport};
+use gateway_core::transport::{Settings, Transport};
 use prost::Message as _;
 use proto::classic;
 use proto::hop_rpc::classic_calls_client::ClassicCallsClient;

@@ -1,7 +1,7 @@
 //! Topic changes on their way to NameServers and to the directories that watch them.
 
 use futures::{StreamExt, stream};
-use gateway::{Directory, RemoteDirectory, directory::RemoteDirectoryConfig};
+use gateway_core::{Directory, RemoteDirectory, directory::RemoteDirectoryConfig};
 use proto::admin::change_request::Change;
 use tests::cluster::CATCH_UP;
 use tests::port_mapping::PortMapping;

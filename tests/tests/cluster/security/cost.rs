@@ -136,7 +136,7 @@ async fn idle(address: SocketAddr, count: usize) -> Vec<TcpStream> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_do_not_lock_out_new_clients() {
-    gateway::listener::raise_open_file_limit();
+    gateway_core::listener::raise_open_file_limit();
     let cluster = Cluster::of(1).set("limits.connections", "50").start().await;
     cluster.topic(TOPIC, 1).await;
     let node = &cluster.nodes[0];

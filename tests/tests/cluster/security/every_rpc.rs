@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gateway::transport::{Settings, Transport};
+use gateway_core::transport::{Settings, Transport};
 use prost::Message as _;
 use proto::standby_rpc::PromoteRequest;
 use raftmq_client::Credentials;
@@ -251,7 +251,7 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
     assert!(matches!(resumed, Outcome::Served(_)), "{resumed:?}");
 
     let changes = crate::audit::log::changes(&follower.process().log());
-    for call in calls.iter().filter(|call| gateway::is_administrative_change(&call.path)) {
+    for call in calls.iter().filter(|call| gateway_core::is_administrative_change(&call.path)) {
         let path = call.path.replace("ResetGroupOffset", "ResetOffsets");
         let mut operations = changes.iter().filter_map(|it| it["operation"].as_str());
         assert!(operations.any(|it| path.ends_with(it)), "{path} is not audited");

@@ -53,7 +53,7 @@ fn rocketmq_servers() -> Servers {
 
 #[test]
 fn the_script_has_every_request_code() {
-    let file = binaries::repository().join("gateway/src/remoting/request_code.rs");
+    let file = binaries::repository().join("gateway/remoting/src/request_code.rs");
     let source = std::fs::read_to_string(file).expect("the request codes");
     let codes = source.lines().filter_map(|line| line.split_once(": i32 = ")?.1.strip_suffix(';'));
     let served: BTreeSet<i32> =

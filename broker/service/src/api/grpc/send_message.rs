@@ -1,0 +1,48 @@
+//! SendMessage: stores all messages or none, and returns one result per message, in order.
+
+use gateway_core::{Caller, LeaderError};
+use proto::SendMessageRequest;
+use proto::v2::{SendMessageResponse, SendResultEntry, Status};
+
+use crate::api::adapter::BrokerAdapter;
+use crate::{api::status, operations::Broker, operations::messages::Sent};
+
+impl BrokerAdapter {
+    pub(crate) async fn send(
+        &self,
+        caller: &Caller,
+        request: SendMessageRequest,
+    ) -> Result<SendMessageResponse, LeaderError> {
+        let sent = self
+            .broker
+            .send
+            .send_from(caller.client_id.as_ref(), caller.language, request, caller.deadline)
+            .await;
+        match sent {
+            Ok(sent) => Ok(stored(&self.broker, sent)),
+            Err(error) => status::for_client(&error).map(refused),
+        }
+    }
+}
+
+fn stored(broker: &Broker, sent: Vec<Sent>) -> SendMessageResponse {
+    let entry = |sent: Sent| SendResultEntry {
+        status: Some(status::entry_ok()),
+        message_id: sent.message_id,
+        offset: sent.offset.map_or(0, |offset| i64::try_from(offset.0).unwrap_or(i64::MAX)),
+        transaction_id: sent.transaction.map(|id| id.to_string()).unwrap_or_default(),
+        recall_handle: sent
+            .recall
+            .map(|handle| broker.timers.recall_text(&handle))
+            .unwrap_or_default(),
+    };
+    SendMessageResponse {
+        status: Some(status::ok()),
+        entries: sent.into_iter().map(entry).collect(),
+    }
+}
+
+/// Nothing was stored: a status for the whole request, and no entries.
+fn refused(status: Status) -> SendMessageResponse {
+    SendMessageResponse { status: Some(status), entries: Vec::new() }
+}

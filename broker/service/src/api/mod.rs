@@ -1,0 +1,12 @@
+//! Adapters between the wire and the features' operations.
+
+pub mod adapter;
+pub mod admin;
+mod classic;
+mod classic_sends;
+pub mod grpc;
+mod handover;
+mod local_pull;
+mod replica_reads;
+pub mod status;
+mod succession;

@@ -1,0 +1,99 @@
+//! Looks up topics, and creates them on first use if that is enabled.
+
+use std::time::Instant;
+
+use proto::remoting::retrying_group;
+use proto::v2::{MessageType, Permission};
+use proto::{Queue, Topic};
+
+use super::CatalogOps;
+use crate::{machine::TopicConfig, replica::Error};
+
+/// The message types that an auto-created topic accepts.
+const ANY: [MessageType; 4] =
+    [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
+/// Low enough for an administrator's first change to supersede it.
+pub(crate) const AUTO_CREATED_VERSION: u64 = 1;
+
+impl CatalogOps {
+    /// The topic's settings. Reports a missing topic only after a read barrier.
+    pub(crate) async fn topic(
+        &self,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<TopicConfig, Error> {
+        self.find_topic(topic, deadline).await?.ok_or_else(|| Error::TopicNotFound(topic.clone()))
+    }
+
+    /// Like [`Self::topic`], but never creates the topic; `None` if this broker group does not have
+    /// it.
+    pub(crate) async fn look_up_topic(
+        &self,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<Option<TopicConfig>, Error> {
+        if let Some(config) = self.view.topic(topic) {
+            return Ok(Some(config));
+        }
+        Box::pin(self.replica.catch_up(deadline)).await?;
+        Ok(self.view.topic(topic))
+    }
+
+    /// Like [`Self::look_up_topic`], but creates the topic if auto-creation is enabled.
+    pub(crate) async fn find_topic(
+        &self,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<Option<TopicConfig>, Error> {
+        let found = self.look_up_topic(topic, deadline).await?;
+        // A dead-letter topic is created by its first dead letter.
+        let creates = self.replica.tunables().auto_create_topics && !topic.is_dead_letters();
+        if found.is_some() || !creates {
+            return Ok(found);
+        }
+        Box::pin(self.create_on_use(topic, self.replica.tunables().auto_create_queues, deadline))
+            .await?;
+        Ok(self.view.topic(topic))
+    }
+
+    pub(crate) async fn create_on_use(
+        &self,
+        topic: &Topic,
+        queues: u32,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let config = TopicConfig {
+            queues,
+            permission: Permission::ReadWrite,
+            accepts: ANY.to_vec(),
+            placement: vec![(self.replica.name().clone(), queues)],
+            version: AUTO_CREATED_VERSION,
+        };
+        if self.put_as_released(topic, &config, true, deadline).await? {
+            tracing::info!(%topic, queues, "topic created on use");
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn existing_topic(
+        &self,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<TopicConfig, Error> {
+        let found = self.look_up_topic(topic, deadline).await?;
+        found.ok_or_else(|| Error::TopicNotFound(topic.clone()))
+    }
+
+    /// Whether this is the queue of a retry topic that has not been needed yet. It counts as empty.
+    pub(crate) fn is_future_retry_queue(&self, queue: &Queue) -> bool {
+        queue.id.0 == 0
+            && retrying_group(&queue.topic).is_some()
+            && self.view.topic(&queue.topic).is_none()
+    }
+
+    /// Maximum queues of an auto-created topic; 0 if auto-creation is disabled.
+    pub fn auto_create_queues(&self) -> u32 {
+        let tunables = self.replica.tunables();
+        if tunables.auto_create_topics { tunables.auto_create_queues } else { 0 }
+    }
+}

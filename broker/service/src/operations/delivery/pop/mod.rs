@@ -1,0 +1,10 @@
+//! Receive calls: finds messages, proposes the pop, and reads the response.
+
+mod classic_pop;
+mod filter;
+pub(crate) mod filter_state;
+mod offloaded;
+pub mod receive;
+mod receive_fifo;
+pub(crate) mod receive_lite;
+pub mod reservations;

@@ -1,0 +1,113 @@
+//! Sends resets to the classic consumers that a pull response cannot reset.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use gateway_core::internal::client_reset;
+use proto::classic::push::Content;
+use proto::classic::{Client, Consumer, Frame};
+use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Topic, remoting};
+
+use super::OffsetOps;
+use crate::machine::{QueueReset, ResetTo};
+use crate::operations::clients::{broadcasts, consumer};
+use crate::replica::Error;
+
+/// How long an orderly consumer has to follow a reset by its pulls. Java must not get both at once:
+/// that can freeze its offset.
+const FOLLOW_TIMEOUT: Duration = Duration::from_millis(1500);
+
+impl OffsetOps {
+    /// Sends the new offsets to the group's connected members. Returns `None` and sends nothing
+    /// unless the group has members, and all are broadcasting push consumers. Pull consumers ignore
+    /// the request.
+    pub(super) async fn reset_broadcasting(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        targets: &[(QueueId, ResetTo)],
+    ) -> Result<Option<Vec<QueueReset>>, Error> {
+        let obeys = |consumer: &Consumer| {
+            broadcasts(consumer) && consumer.consume_type != "CONSUME_ACTIVELY"
+        };
+        let members = self.clients.classic_consumers(group.as_str()).await?;
+        if members.is_empty()
+            || !members.iter().all(|client| consumer(client, group.as_str()).is_some_and(obeys))
+        {
+            return Ok(None);
+        }
+        let mut resets = Vec::with_capacity(targets.len());
+        for &(queue, target) in targets {
+            let held = self.view.queue_range(topic, queue)?;
+            let to = match target {
+                ResetTo::Begin => held.start,
+                ResetTo::End => held.end,
+                ResetTo::Offset(offset) => offset.clamp(held.start, held.end),
+            };
+            resets.push(QueueReset { queue, from: QueueOffset(0), to, ended: 0 });
+        }
+        let offsets: Vec<_> = resets.iter().map(|reset| (reset.queue, reset.to)).collect();
+        let request = |client: &Client| Some(self.reset_request(client, group, topic, &offsets));
+        self.clients.classic.push_to_members(group.as_str(), request);
+        Ok(Some(resets))
+    }
+
+    /// Frees orderly consumers that are stuck on a message, after a reset. C++ keeps its prefetched
+    /// messages whatever a pull returns, and a client with a full buffer does not pull at all.
+    pub(crate) fn reset_lock_holders(
+        self: &Arc<Self>,
+        group: ConsumerGroup,
+        topic: Topic,
+        resets: &[QueueReset],
+    ) {
+        let mut offsets: Vec<_> = resets.iter().map(|reset| (reset.queue, reset.to)).collect();
+        self.push_to_holders(&group, &topic, &offsets, is_cpp);
+        let ops = Arc::downgrade(self);
+        tokio::spawn(async move {
+            tokio::time::sleep(FOLLOW_TIMEOUT).await;
+            let Some(ops) = ops.upgrade() else { return };
+            offsets.retain(|(queue, to)| {
+                let pending = ops.view.pending_reset(&group, &topic, *queue);
+                pending.is_some_and(|(reset, _)| reset.to == *to)
+            });
+            ops.push_to_holders(&group, &topic, &offsets, |client| !is_cpp(client));
+        });
+    }
+
+    fn push_to_holders(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        offsets: &[(QueueId, QueueOffset)],
+        wanted: impl Fn(&Client) -> bool,
+    ) {
+        let mut by_holder = BTreeMap::<_, Vec<_>>::new();
+        self.view.read(|state| {
+            for &(id, to) in offsets {
+                if let Some(holder) = state.lock_holder(group, &Queue { topic: topic.clone(), id })
+                {
+                    by_holder.entry(holder.to_string()).or_default().push((id, to));
+                }
+            }
+        });
+        self.clients.classic.push_to_members(group.as_str(), |client| {
+            let held = by_holder.get(&client.reply_address).filter(|_| wanted(client))?;
+            Some(self.reset_request(client, group, topic, held))
+        });
+    }
+
+    fn reset_request(
+        &self,
+        client: &Client,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        offsets: &[(QueueId, QueueOffset)],
+    ) -> Content {
+        let remoting::Frame { code, remark, fields, body, .. } =
+            client_reset(&client.language, group, self.replica.name(), topic, offsets);
+        Content::Request(Frame { code, remark, fields: fields.into_iter().collect(), body })
+    }
+}
+
+fn is_cpp(client: &Client) -> bool {
+    client.language == "CPP"
+}

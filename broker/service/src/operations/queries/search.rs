@@ -1,0 +1,124 @@
+//! The searches of classic tools: by key or by tag, a page at a time.
+
+use std::{cmp::Reverse, time::Instant};
+
+use gateway_core::run_blocking;
+use proto::remoting::Search;
+use proto::{QueueId, Timestamp, tag_hash};
+
+use super::QueryOps;
+use super::query::Partial;
+use super::query::{Found, MAX_RESULTS, MessageQuery, Query, may_match, scan};
+use crate::machine::QueueEntry;
+use crate::operations::messages::Body;
+use crate::replica::{Error, ResponseSize};
+
+/// A page takes no further message once it has this many bytes, as a classic client gets them.
+const PAGE_BYTES: u64 = 8 << 20;
+
+impl QueryOps {
+    /// A page of the matching messages, newest first. With `search.previous`, it is the page of
+    /// older messages that follows the one which began with that message; a broker group that does
+    /// not hold the message has none.
+    pub(super) async fn search(
+        &self,
+        query: &Query,
+        search: Search,
+        deadline: Instant,
+    ) -> Result<Vec<Found>, Error> {
+        let most = query.most.clamp(1, MAX_RESULTS);
+        let mut query = Query { question: MessageQuery::Key(search.text.clone()), ..query.clone() };
+        let mut start = None;
+        if let Some(ticket) = search.previous {
+            let Some(entry) =
+                self.view.fetching(deadline, || self.entry_of(&query, ticket)).await?
+            else {
+                return Ok(Vec::new());
+            };
+            query.until = query.until.min(Timestamp(entry.visible.0 + 1));
+            start = Some(entry);
+        }
+        let is_left = move |entry: &QueueEntry| start.is_none_or(|start| age(entry) >= age(&start));
+        let hash = tag_hash(&search.text);
+        let by_tag = search.by_tag;
+        let (mut candidates, _) = if !by_tag && !query.topic.is_dead_letters() {
+            self.candidates(&query, hash, Partial::Refused, deadline).await?
+        } else {
+            let view = self.view.clone();
+            let query = query.clone();
+            let scan = move || {
+                let matches = |entry: &QueueEntry| {
+                    if by_tag { entry.tag_hash == hash } else { may_match(&view, &query, entry) }
+                };
+                // The previous page is among them.
+                scan(&view, &query, 2 * most, |entry| is_left(entry) && matches(entry))
+            };
+            run_blocking(scan).await?
+        };
+        candidates.retain(|(_, entry)| is_left(entry));
+        candidates.sort_by_key(|(_, entry)| age(entry));
+        let mut candidates = candidates.into_iter();
+        let page = self.page(&query, &search, &mut candidates, most, deadline).await?;
+        match start {
+            None => Ok(page),
+            Some(start) if page.first().is_some_and(|first| first.entry == start) => {
+                self.page(&query, &search, &mut candidates, most, deadline).await
+            }
+            Some(_) => Ok(Vec::new()),
+        }
+    }
+
+    /// The entry of the query's topic that a ticket names.
+    fn entry_of(&self, query: &Query, ticket: u64) -> Result<Option<QueueEntry>, Error> {
+        let mut places = self.view.read(|state| state.entries_of(ticket)).into_iter();
+        match places.find(|(queue, _)| queue.topic == query.topic) {
+            Some((queue, offset)) => self.view.queue_entry(&queue.topic, queue.id, offset),
+            None => Ok(None),
+        }
+    }
+
+    /// Takes candidates until a page is full, comparing the texts and not only their hashes.
+    async fn page(
+        &self,
+        query: &Query,
+        search: &Search,
+        candidates: &mut impl Iterator<Item = (QueueId, QueueEntry)>,
+        most: usize,
+        deadline: Instant,
+    ) -> Result<Vec<Found>, Error> {
+        let mut page = Vec::new();
+        let mut size = ResponseSize::unlimited();
+        while page.len() < most
+            && size.bytes() < PAGE_BYTES
+            && let Some((queue, entry)) = candidates.next()
+        {
+            let read = || {
+                self.messages.decoded_message_as(
+                    &query.topic,
+                    queue,
+                    &entry,
+                    Body::AsSent,
+                    &mut size,
+                )
+            };
+            let Some(message) = self.view.fetching(deadline, read).await? else {
+                continue;
+            };
+            let tag = message.system_properties.as_ref().and_then(|system| system.tag.as_ref());
+            let matches = if search.by_tag {
+                tag == Some(&search.text)
+            } else {
+                query.question.wants(&message)
+            };
+            if matches {
+                page.push(Found { queue, entry, message });
+            }
+        }
+        Ok(page)
+    }
+}
+
+/// Sorts the newest entry first.
+fn age(entry: &QueueEntry) -> impl Ord + use<> {
+    Reverse((entry.visible, entry.position, entry.offset))
+}

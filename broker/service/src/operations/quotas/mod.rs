@@ -1,0 +1,28 @@
+//! Rate limits of topics, consumer groups and clients. The state stores them; the leader enforces
+//! them.
+
+mod admin;
+mod buckets;
+mod enforce;
+
+pub(crate) use buckets::quota_targets;
+
+use std::sync::Arc;
+
+use crate::operations::catalog::CatalogOps;
+use crate::replica::{Replica, View};
+use buckets::Buckets;
+
+#[derive(Debug)]
+pub struct QuotaOps {
+    replica: Arc<Replica>,
+    view: View,
+    catalog: Arc<CatalogOps>,
+    buckets: Buckets,
+}
+
+impl QuotaOps {
+    pub(super) fn new(replica: Arc<Replica>, catalog: Arc<CatalogOps>) -> Self {
+        Self { buckets: Buckets::default(), view: replica.view.clone(), replica, catalog }
+    }
+}

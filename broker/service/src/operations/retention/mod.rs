@@ -1,0 +1,38 @@
+//! Expires messages, and relocates the rest of old segments so that their files can be deleted.
+
+pub mod agreement;
+mod ballot;
+mod evictions;
+mod expire;
+mod grace;
+mod limits;
+mod lite;
+mod orphans;
+mod pressure;
+mod preview;
+mod preview_deletion;
+mod purge;
+pub(crate) mod relocate;
+pub(crate) mod rules;
+pub mod task;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use raft::NodeId;
+
+use crate::operations::clients::ClientOps;
+use crate::operations::messages::MessageOps;
+use crate::replica::{Replica, View};
+use crate::settings::deletion::LimitValues;
+
+#[derive(Debug)]
+pub struct RetentionOps {
+    pub(super) replica: Arc<Replica>,
+    pub(super) messages: Arc<MessageOps>,
+    pub(super) dense_segment: relocate::DenseSegment,
+    pub(super) view: View,
+    pub(super) clients: Arc<ClientOps>,
+    /// See [`Self::note_compared_limits`].
+    pub(super) compared_limits: Mutex<BTreeMap<NodeId, LimitValues>>,
+}

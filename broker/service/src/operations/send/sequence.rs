@@ -1,0 +1,161 @@
+//! The steps that every send takes after its protocol has decoded it.
+
+use std::pin::Pin;
+use std::time::Instant;
+
+use futures::future::maybe_done;
+use futures::poll;
+use gateway_core::capacity::Lease;
+
+use super::SendOps;
+use super::command::{Draft, add_to_drafts};
+use super::submission::{Receipt, Receipts, Source, Submission};
+use crate::replica::{Bound, Error};
+
+/// Whether the sequence may ask other broker groups for keys before it proposes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Waiting {
+    Allowed,
+    /// The first poll fixes the order in the log. A send that would have to wait is refused.
+    Never,
+}
+
+impl SendOps {
+    pub(super) async fn store_one(
+        &self,
+        submission: Submission<'_>,
+        deadline: Instant,
+    ) -> Receipts {
+        let mut results = self.store(vec![Ok(submission)], Waiting::Allowed, deadline).await;
+        results.pop().expect("one result for each submission")
+    }
+
+    /// Stores independent submissions in their order, and returns one result for each.
+    pub(super) async fn store(
+        &self,
+        mut submissions: Vec<Result<Submission<'_>, Error>>,
+        waiting: Waiting,
+        deadline: Instant,
+    ) -> Vec<Receipts> {
+        // 1. Limits. The leases last until the messages are stored.
+        let mut leases = Vec::with_capacity(submissions.len());
+        check_each(&mut submissions, |submission| {
+            leases.push(self.admit(submission)?);
+            Ok(())
+        });
+
+        // 2. Keys.
+        check_each(&mut submissions, |submission| self.add_keys(submission));
+        if waiting == Waiting::Allowed && submissions.iter().flatten().any(Submission::must_ask) {
+            Box::pin(self.ask_other_groups(&mut submissions, deadline)).await;
+        }
+        check_each(&mut submissions, |submission| self.check_other_groups(submission));
+
+        // 3. Quota. It follows the keys, so that a send which is redirected is charged once.
+        check_each(&mut submissions, |Submission { target, source, client, messages, .. }| {
+            // An import has waited for its share already.
+            if *source == Source::Import {
+                return Ok(());
+            }
+            let bodies = messages.iter().map(|incoming| incoming.body_bytes);
+            self.quotas.charge_send(client.as_ref(), &target.topic, bodies)
+        });
+
+        // 4. Commands. They take the messages, so the traces read them first.
+        let traced = self.begin_traces(&submissions);
+        let mut drafts = Vec::with_capacity(1);
+        let mut message_counts = Vec::with_capacity(submissions.len());
+        for submission in submissions {
+            message_counts.push(submission.map(|submission| {
+                let count = submission.messages.len();
+                add_to_drafts(&mut drafts, submission);
+                count
+            }));
+        }
+
+        // 5. The log.
+        let mut stored = self.propose_in_order(drafts, deadline).await.into_iter();
+        let results: Vec<_> =
+            message_counts.into_iter().map(|count| take_receipts(&mut stored, count?)).collect();
+
+        // 6. Traces.
+        self.end_traces(traced, &results);
+        results
+    }
+
+    /// Admits a send if the disks and `limits.send_bytes` have room.
+    fn admit(&self, submission: &Submission<'_>) -> Result<Lease, Error> {
+        if self.replica.disk.is_full() {
+            return Err(Error::Overloaded(Bound::Disk));
+        }
+
+        let bytes = submission.messages.iter().map(|incoming| incoming.message.bytes.len()).sum();
+        self.send_budget.take(bytes).ok_or(Error::Overloaded(Bound::SendBytes))
+    }
+
+    /// Returns one result for each message.
+    async fn propose_in_order(
+        &self,
+        mut drafts: Vec<Draft<'_>>,
+        deadline: Instant,
+    ) -> Vec<Result<Receipt, Error>> {
+        // The batcher counts the rounds of classic sends, and a lone gRPC send is none.
+        if matches!(&drafts[..], [only] if !only.source.is_classic()) {
+            return self.propose(drafts.remove(0), deadline).await;
+        }
+        if drafts.is_empty() {
+            return Vec::new();
+        }
+
+        let mut results = Vec::with_capacity(drafts.iter().map(|draft| draft.messages.len()).sum());
+        let mut proposals = Vec::with_capacity(drafts.len());
+        for draft in drafts {
+            proposals.push(maybe_done(Box::pin(self.propose(draft, deadline))));
+        }
+
+        // A proposal takes its place in its first poll. `join_all` may yield before it has polled all.
+        let first_polls = async {
+            for proposal in &mut proposals {
+                _ = poll!(proposal);
+            }
+        };
+        self.replica.group.together(first_polls).await;
+
+        for mut proposal in proposals {
+            (&mut proposal).await;
+            results.extend(Pin::new(&mut proposal).take_output().expect("it is done"));
+        }
+        results
+    }
+}
+
+/// Runs one step for the submissions that have not failed yet.
+fn check_each<'a>(
+    submissions: &mut [Result<Submission<'a>, Error>],
+    mut step: impl FnMut(&mut Submission<'a>) -> Result<(), Error>,
+) {
+    for slot in submissions {
+        if let Ok(submission) = slot
+            && let Err(error) = step(submission)
+        {
+            *slot = Err(error);
+        }
+    }
+}
+
+/// Takes `count` results, even if an early one is an error.
+fn take_receipts(
+    stored: &mut impl Iterator<Item = Result<Receipt, Error>>,
+    count: usize,
+) -> Receipts {
+    let mut receipts = Vec::with_capacity(count);
+    let mut first_error = None;
+    for result in stored.take(count) {
+        match result {
+            Ok(receipt) => receipts.push(receipt),
+            Err(error) => _ = first_error.get_or_insert(error),
+        }
+    }
+
+    first_error.map_or(Ok(receipts), Err)
+}

@@ -1,0 +1,443 @@
+//! Tracks the disk usage of the group's replicas.
+//!
+//! | threshold | reached by | effect |
+//! |---|---|---|
+//! | `high` | a majority of the voters | the oldest messages are evicted, on all replicas |
+//! | `full` | this node, or enough voters that no majority has space | sends are refused, so that neither the log nor the key-value store runs out of space. If only the leader is full, another voter takes over |
+//!
+//! A minority that is short of space causes no eviction: it falls behind until it has space. A
+//! replica that does not report its disk never counts towards eviction.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use commitlog::Bug;
+use proto::internal::{ErrorChain, Unpoisoned};
+use raft::NodeId;
+use tokio::sync::Notify;
+
+/// Poll interval. A disk takes longer than this to fill up from the `full` threshold.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Disk usage thresholds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskSettings {
+    /// Percent used above which the oldest messages are evicted.
+    pub high: u64,
+    /// Percent used at which sends are refused; 100 disables the check.
+    pub full: u64,
+    /// Neither percentage applies while this many bytes are free.
+    pub reserve: u64,
+}
+
+/// Space on a file system in bytes, excluding blocks reserved for other users.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Space {
+    /// Used bytes plus the bytes available to this process.
+    pub total: u64,
+    /// Bytes available to this process.
+    pub free: u64,
+}
+
+impl Space {
+    fn used(self) -> u64 {
+        self.total.saturating_sub(self.free)
+    }
+
+    /// Percent, rounded down.
+    pub fn used_percent(self) -> u64 {
+        self.used().saturating_mul(100).checked_div(self.total).unwrap_or(0)
+    }
+}
+
+/// A replica's reported disk space.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReplicaDisk {
+    /// The replica.
+    pub node: NodeId,
+    /// Whether it counts towards a majority.
+    pub voter: bool,
+    /// `None` while the replica has not reported.
+    pub space: Option<Space>,
+}
+
+/// A disk's usage relative to the thresholds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Usage {
+    Fine,
+    High,
+    Full,
+}
+
+/// The last observed disk usage of this node and the other replicas.
+#[derive(Debug)]
+pub struct Disk {
+    settings: DiskSettings,
+    /// The broker group's thresholds for eviction. Sends are refused by this node's own.
+    eviction: Mutex<DiskSettings>,
+    seen: Mutex<Space>,
+    replicas: Mutex<Vec<ReplicaDisk>>,
+    /// The usage last logged for each replica.
+    logged: Mutex<BTreeMap<NodeId, Usage>>,
+    shortage: Notify,
+}
+
+impl Disk {
+    /// Creates a monitor without observations.
+    pub fn new(settings: DiskSettings) -> Self {
+        Disk {
+            settings,
+            eviction: Mutex::new(settings),
+            seen: Mutex::default(),
+            replicas: Mutex::default(),
+            logged: Mutex::default(),
+            shortage: Notify::new(),
+        }
+    }
+
+    pub(super) fn set_eviction(&self, high: u64, reserve: u64) {
+        *self.eviction.lock().unpoisoned() = DiskSettings { high, reserve, ..self.settings };
+    }
+
+    /// Records the disk reports of all members, including this node.
+    pub fn observe_replicas(&self, replicas: Vec<ReplicaDisk>) {
+        let mut logged = self.logged.lock().unpoisoned();
+        for ReplicaDisk { node, space, .. } in &replicas {
+            let Some(space) = *space else { continue };
+            let before = logged.insert(*node, self.usage_of(space));
+            let now = self.usage_of(space);
+            let used = space.used_percent();
+            match (before.unwrap_or(Usage::Fine), now) {
+                (before, now) if before == now => {}
+                (_, Usage::Full) => tracing::warn!(%node, used, "the disk of a replica is full"),
+                (Usage::Fine, Usage::High) => {
+                    tracing::warn!(%node, used, "the disk of a replica is above log.disk_high");
+                }
+                (_, Usage::High | Usage::Fine) => {
+                    tracing::info!(%node, used, "disk usage of a replica has dropped");
+                }
+            }
+        }
+        logged.retain(|node, _| replicas.iter().any(|replica| replica.node == *node));
+        drop(logged);
+        *self.replicas.lock().unpoisoned() = replicas;
+        if self.excess() > 0 {
+            self.shortage.notify_one();
+        }
+    }
+
+    /// Resolves when a majority is next seen to be short of space.
+    pub(crate) async fn shortage(&self) {
+        self.shortage.notified().await;
+    }
+
+    fn usage_of(&self, space: Space) -> Usage {
+        if self.is_full_at(space) {
+            Usage::Full
+        } else if self.excess_of(space) > 0 {
+            Usage::High
+        } else {
+            Usage::Fine
+        }
+    }
+
+    /// This node's disk for the runtime table. It is `filling` within a tenth of its size of `high`.
+    #[doc(hidden)]
+    pub fn status(&self) -> &'static str {
+        let space = self.space();
+        let later = Space { free: space.free.saturating_sub(space.total / 10), ..space };
+        match self.usage_of(space) {
+            Usage::Full => "full",
+            Usage::High => "high",
+            Usage::Fine if self.usage_of(later) > Usage::Fine => "filling",
+            Usage::Fine => "ok",
+        }
+    }
+
+    /// Usage of the fullest disk among the replicas that have reported.
+    pub fn fullest_percent(&self) -> u64 {
+        let replicas = self.replicas.lock().unpoisoned();
+        let used = replicas.iter().filter_map(|replica| replica.space);
+        let fullest = used.map(Space::used_percent).max().unwrap_or(0);
+        fullest.max(self.space().used_percent())
+    }
+
+    /// Number of replicas whose disk is above the `high` threshold.
+    pub fn short_replicas(&self) -> u64 {
+        let replicas = self.replicas.lock().unpoisoned();
+        let spaces = replicas.iter().filter_map(|replica| replica.space);
+        spaces.filter(|space| self.usage_of(*space) > Usage::Fine).count() as u64
+    }
+
+    /// Whether no voter is full, or a majority reports space. With one voter down, a full one would
+    /// soon block every command.
+    fn majority_has_space(&self) -> bool {
+        let replicas = self.replicas.lock().unpoisoned();
+        let voters = replicas.iter().filter(|replica| replica.voter);
+        let spaces = voters.clone().filter_map(|replica| replica.space);
+        let full = spaces.clone().filter(|space| self.is_full_at(*space)).count();
+        full == 0 || spaces.count() - full > voters.count() / 2
+    }
+
+    /// If this node, `own`, is full while a majority has space: the voters with space that could
+    /// take over leadership, most free space first.
+    pub fn successors_of(&self, own: NodeId) -> Vec<NodeId> {
+        if !self.is_full_at(self.space()) || !self.majority_has_space() {
+            return Vec::new();
+        }
+        let replicas = self.replicas.lock().unpoisoned();
+        let others = replicas.iter().filter(|replica| replica.voter && replica.node != own);
+        let spaces = others.filter_map(|replica| Some((replica.space?, replica.node)));
+        let mut able: Vec<_> = spaces.filter(|(space, _)| !self.is_full_at(*space)).collect();
+        able.sort_by_key(|(space, _)| Reverse(space.free));
+        able.into_iter().map(|(_, node)| node).collect()
+    }
+
+    fn seen(&self) -> MutexGuard<'_, Space> {
+        self.seen.lock().unpoisoned()
+    }
+
+    /// Records this node's current disk space.
+    pub fn observe(&self, space: Space) {
+        let before = std::mem::replace(&mut *self.seen(), space);
+        if Bug::B23.is_injected() && self.is_full_at(before) {
+            *self.seen() = before;
+        }
+        match (self.is_full_at(before), self.is_full_at(space)) {
+            (false, true) => {
+                let used = space.used_percent();
+                tracing::warn!(used, free = space.free, "the disk is full: sends are refused");
+            }
+            (true, false) => tracing::info!(free = space.free, "disk space is available again"),
+            (true, true) | (false, false) => {}
+        }
+    }
+
+    /// The last observed space; all zero before the first observation.
+    pub fn space(&self) -> Space {
+        *self.seen()
+    }
+
+    /// Whether sends are refused.
+    pub fn is_full(&self) -> bool {
+        self.is_full_at(self.space()) || !self.majority_has_space()
+    }
+
+    /// Whether a little more data would cause evictions or refused sends. The margin is a 25th of a
+    /// disk, and at most a quarter of the reserve.
+    pub(crate) fn is_nearly_short(&self) -> bool {
+        let is_near = |space: Space| {
+            let margin = (space.total / 25).min(self.settings.reserve / 4);
+            self.usage_of(Space { free: space.free.saturating_sub(margin), ..space }) > Usage::Fine
+        };
+
+        let replicas = self.replicas.lock().unpoisoned().clone();
+        let voters = replicas.iter().filter(|replica| replica.voter);
+        let near = voters.clone().filter(|replica| replica.space.is_some_and(is_near)).count();
+        self.is_full() || near > voters.count() / 2
+    }
+
+    /// Whether a node with such a disk refuses sends.
+    pub fn is_full_at(&self, space: Space) -> bool {
+        let DiskSettings { high, full, reserve } = self.settings;
+        // Where the reserve sets the thresholds, they keep the ratio of the percentages.
+        let min_free =
+            if high < full && full < 100 { reserve / (100 - high) * (100 - full) } else { reserve };
+        space.total > 0 && space.free < min_free && full < 100 && space.used_percent() >= full
+    }
+
+    /// Bytes to free until no majority of the voters is short of space. Until the voters are known,
+    /// this node's own disk counts.
+    pub fn excess(&self) -> u64 {
+        let replicas = self.replicas.lock().unpoisoned();
+        let voters = replicas.iter().filter(|replica| replica.voter);
+        let excess = |replica: &ReplicaDisk| replica.space.map_or(0, |space| self.excess_of(space));
+        let mut excesses: Vec<u64> = voters.map(excess).collect();
+        excesses.sort_unstable_by_key(|excess| Reverse(*excess));
+        excesses.get(excesses.len() / 2).copied().unwrap_or_else(|| self.excess_of(self.space()))
+    }
+
+    pub(crate) fn excess_of(&self, space: Space) -> u64 {
+        let DiskSettings { high, reserve, .. } = *self.eviction.lock().unpoisoned();
+        let min_free = space.total / 100 * 100_u64.saturating_sub(high);
+        min_free.min(reserve).saturating_sub(space.free)
+    }
+
+    /// The file system that has passed the highest threshold. Percentages only break a tie: a large
+    /// disk with its reserve free is fine at any percentage, and must not hide a small, full one.
+    fn fullest(&self, spaces: impl IntoIterator<Item = Space>) -> Option<Space> {
+        spaces.into_iter().max_by_key(|space| (self.usage_of(*space), space.used_percent()))
+    }
+
+    /// Polls the file systems of `paths` until dropped; the fullest counts. Passes each observation
+    /// to `replicas`, which returns the reports of all members.
+    pub async fn watch(&self, paths: Vec<PathBuf>, replicas: impl Fn(Space) -> Vec<ReplicaDisk>) {
+        loop {
+            let spaces = paths.iter().filter_map(|path| space_at(path));
+            if let Some(fullest) = self.fullest(spaces) {
+                self.observe(fullest);
+                self.observe_replicas(replicas(fullest));
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+}
+
+/// `None` if the path does not exist yet.
+pub(crate) fn space_at(path: &Path) -> Option<Space> {
+    match rustix::fs::statvfs(path) {
+        Ok(found) => {
+            let used = found.f_blocks.saturating_sub(found.f_bfree);
+            let total = used + found.f_bavail;
+            let free = found.f_bavail;
+            Some(Space { total: total * found.f_frsize, free: free * found.f_frsize })
+        }
+        Err(error) => {
+            tracing::debug!(path = %path.display(), error = %ErrorChain(&error), "space on the disk not known");
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GIB: u64 = 1 << 30;
+
+    fn seen(total: u64, free: u64) -> Disk {
+        let disk = Disk::new(DiskSettings { high: 85, full: 90, reserve: 16 * GIB });
+        disk.observe(Space { total, free });
+        disk
+    }
+
+    #[test]
+    fn a_disk_is_full_above_its_bound_and_high_before() {
+        let disk = seen(100 * GIB, 20 * GIB);
+        assert_eq!((disk.is_full(), disk.excess()), (false, 0));
+        let disk = seen(100 * GIB, 12 * GIB);
+        assert_eq!((disk.is_full(), disk.excess() / GIB), (false, 3));
+        let disk = seen(100 * GIB, 10 * GIB);
+        assert_eq!((disk.is_full(), disk.excess() / GIB), (true, 5));
+        disk.observe(Space { total: 200 * GIB, free: 110 * GIB });
+        assert_eq!((disk.is_full(), disk.excess()), (false, 0));
+    }
+
+    #[test]
+    fn plenty_is_enough_however_large_the_disk() {
+        let disk = seen(1000 * GIB, 16 * GIB);
+        assert_eq!((disk.is_full(), disk.excess()), (false, 0));
+        assert_eq!(seen(1000 * GIB, 15 * GIB).excess(), GIB, "no more than restores the reserve");
+        assert!(seen(1000 * GIB, 10 * GIB).is_full());
+        let unknown = seen(0, 0);
+        assert_eq!((unknown.is_full(), unknown.excess()), (false, 0));
+    }
+
+    #[test]
+    fn eviction_begins_well_before_refusal_on_disks_of_any_size() {
+        for total in [10, 100, 120, 160, 1000, 20_000].map(|gib| gib * GIB) {
+            let mut free =
+                (0..=200).rev().map(|tenths| tenths * GIB / 10).filter(|free| *free < total);
+            let evicts = free.find(|free| seen(total, *free).excess() > 0).unwrap();
+            let refuses = free.find(|free| seen(total, *free).is_full()).unwrap();
+            assert!(refuses < evicts / 4 * 3, "{total}: {evicts} and {refuses} free");
+        }
+    }
+
+    #[test]
+    fn a_large_disk_with_its_reserve_free_does_not_hide_a_full_one() {
+        let disk = seen(0, 0);
+        let large = Space { total: 1000 * GIB, free: 40 * GIB };
+        let small = |free| Space { total: 100 * GIB, free: free * GIB };
+        assert_eq!(disk.fullest([small(8), large]), Some(small(8)), "above log.disk_full");
+        assert_eq!(disk.fullest([large, small(12)]), Some(small(12)), "above log.disk_high");
+        assert_eq!(disk.fullest([large, small(50)]), Some(large), "both are fine");
+    }
+
+    #[test]
+    fn a_hundred_percent_is_never_exceeded() {
+        let disk = Disk::new(DiskSettings { high: 100, full: 100, reserve: 16 * GIB });
+        // The total is not a multiple of 100.
+        disk.observe(Space { total: GIB + 77, free: 0 });
+        assert_eq!((disk.is_full(), disk.excess()), (false, 0));
+    }
+
+    fn replica(node: u64, voter: bool, free: u64) -> ReplicaDisk {
+        let space = Some(Space { total: 100 * GIB, free });
+        ReplicaDisk { node: NodeId(node), voter, space }
+    }
+
+    #[test]
+    fn a_short_minority_evicts_nothing_and_stops_nobody() {
+        let disk = seen(100 * GIB, 50 * GIB);
+        let fine = |node| replica(node, true, 50 * GIB);
+        disk.observe_replicas(vec![fine(1), fine(2), replica(3, true, 2 * GIB)]);
+        assert_eq!((disk.is_full(), disk.excess()), (false, 0));
+        assert_eq!((disk.fullest_percent(), disk.short_replicas()), (98, 1));
+        let learners = [4, 5, 6, 7].map(|node| replica(node, false, GIB));
+        disk.observe_replicas([&[fine(1), fine(2), fine(3)][..], &learners].concat());
+        assert_eq!((disk.is_full(), disk.excess(), disk.short_replicas()), (false, 0, 4));
+    }
+
+    #[test]
+    fn a_short_majority_evicts_until_it_is_a_minority() {
+        let excess = |free: &[Option<u64>]| {
+            // The leader's own disk has no more weight than the others.
+            let disk = seen(100 * GIB, free[0].unwrap() * GIB);
+            let voter = |(node, free): (u64, &Option<u64>)| match free {
+                Some(free) => replica(node, true, free * GIB),
+                None => ReplicaDisk { space: None, ..replica(node, true, 0) },
+            };
+            disk.observe_replicas((1..).zip(free).map(voter).collect());
+            disk.excess() / GIB
+        };
+        assert_eq!(excess(&[Some(2), Some(50), Some(50)]), 0);
+        assert_eq!(excess(&[Some(2), Some(50), None]), 0);
+        assert_eq!(excess(&[Some(2), Some(50)]), 0);
+        assert_eq!(excess(&[Some(50), Some(2), Some(12)]), 3);
+        assert_eq!(excess(&[Some(2), Some(5), Some(12)]), 10);
+        assert_eq!(excess(&[Some(2), Some(2), Some(50), Some(50), Some(50)]), 0);
+    }
+
+    #[test]
+    fn a_full_majority_refuses_sends_until_one_has_space() {
+        let disk = seen(100 * GIB, 50 * GIB);
+        let fine = replica(1, true, 50 * GIB);
+        let full = |node| replica(node, true, 2 * GIB);
+        disk.observe_replicas(vec![fine, full(2), full(3)]);
+        assert!(disk.is_full());
+        let down = |node| ReplicaDisk { space: None, ..full(node) };
+        disk.observe_replicas(vec![fine, full(2), down(3)]);
+        assert!(disk.is_full(), "every commit needs the full one");
+        disk.observe_replicas(vec![fine, down(2), down(3)]);
+        assert!(!disk.is_full(), "a lost quorum is not a full disk");
+        disk.observe_replicas(vec![fine, full(2), replica(3, true, 50 * GIB)]);
+        assert!(!disk.is_full());
+    }
+
+    #[test]
+    fn a_full_leader_is_followed_by_the_voter_with_most_space_if_that_helps() {
+        let disk = seen(100 * GIB, GIB);
+        let own = replica(1, true, GIB);
+        let others = [replica(2, true, 30 * GIB), replica(3, true, 40 * GIB)];
+        disk.observe_replicas(vec![own, others[0], others[1], replica(4, false, 90 * GIB)]);
+        assert_eq!(disk.successors_of(NodeId(1)), [NodeId(3), NodeId(2)]);
+        disk.observe_replicas(vec![own, others[0], replica(3, true, GIB)]);
+        assert_eq!(disk.successors_of(NodeId(1)), [], "no majority could store anything");
+        disk.observe(Space { total: 100 * GIB, free: 50 * GIB });
+        disk.observe_replicas(vec![replica(1, true, 50 * GIB), others[0], others[1]]);
+        assert_eq!(disk.successors_of(NodeId(1)), [], "it has space itself");
+    }
+
+    #[tokio::test]
+    async fn a_real_disk_is_seen() {
+        let disk = Disk::new(DiskSettings { high: 100, full: 100, reserve: 1 });
+        let paths = vec![PathBuf::from("/no/such/path"), std::env::temp_dir()];
+        let _ = tokio::time::timeout(Duration::from_millis(20), disk.watch(paths, |_| Vec::new()))
+            .await;
+        assert!(disk.space().total > 0);
+    }
+}

@@ -1,0 +1,152 @@
+//! Proposes commands, checks their feature level, and confirms reads.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use commitlog::Bug;
+use proto::clock::wall_now;
+use raft::{Group, ReadTicket};
+
+use super::{Replica, error::Error};
+use crate::machine::base::level;
+use crate::machine::{Command, KeyedSend, Outcome, PlacedSend, level_of};
+use crate::settings::fault::Fault;
+
+/// Margin between a proposal's deadline and the caller's, for sending the response.
+const RESPONSE_MARGIN: Duration = Duration::from_millis(50);
+
+/// A new group reaches its feature level within a second of its first election.
+const LEVEL_TIMEOUT: Duration = Duration::from_millis(1500);
+const LEVEL_POLL: Duration = Duration::from_millis(20);
+/// Maximum wait for a proposal, after which its outcome is unknown.
+pub(crate) const MAX_PROPOSAL_WAIT: Duration = Duration::from_secs(30);
+
+impl Replica {
+    /// Proposes `command` and waits until it is applied on this node.
+    pub async fn propose(&self, command: &Command, deadline: Instant) -> Result<Outcome, Error> {
+        self.submit(command.encode(), deadline).await
+    }
+
+    /// Like [`Self::propose`], for an encoded command. Its order in the log is fixed when the
+    /// future is first polled.
+    pub(crate) async fn submit(
+        &self,
+        parts: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<Outcome, Error> {
+        self.submit_sends(parts, 0, deadline).await
+    }
+
+    /// Like [`Self::submit`], for a command that stores this many classic sends. Its entry
+    /// may wait briefly for those of other producers.
+    pub(crate) async fn submit_sends(
+        &self,
+        parts: Vec<Bytes>,
+        sends: usize,
+        deadline: Instant,
+    ) -> Result<Outcome, Error> {
+        let needed = level_of(parts[0][0]);
+        let level = self.view.level();
+        if needed > level {
+            return Err(Error::Level { needed, level });
+        }
+        propose_sends(&self.group, &self.settings.fault, parts, sends, deadline).await
+    }
+
+    /// `Ok` on a leader whose group has reached a feature level, or does so within
+    /// [`LEVEL_TIMEOUT`].
+    pub(crate) async fn await_level(&self, needed: u32) -> Result<(), Error> {
+        let until = Instant::now() + LEVEL_TIMEOUT;
+        loop {
+            self.leading()?;
+            let level = self.view.level();
+            if level >= needed {
+                return Ok(());
+            }
+            if Instant::now() >= until {
+                return Err(Error::Level { needed, level });
+            }
+            tokio::time::sleep(LEVEL_POLL).await;
+        }
+    }
+
+    /// `Ok` on a leader whose replicas all know classic messages: an older one would deliver a
+    /// compressed body as a plain one.
+    pub(crate) async fn serves_classic(&self) -> Result<(), Error> {
+        self.await_level(level::CLASSIC).await
+    }
+
+    pub(crate) async fn administer(
+        &self,
+        command: &Command,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        self.leading()?;
+        match self.propose(command, deadline).await? {
+            Outcome::Done => Ok(()),
+            other => unexpected(&other),
+        }
+    }
+
+    /// Like [`Self::catch_up`], as of the time of the ticket.
+    pub(crate) async fn confirm_read(
+        &self,
+        ticket: ReadTicket,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        Ok(self.group.confirm_read(ticket, proposal_deadline(deadline)).await?)
+    }
+
+    /// Returns once this node's state holds everything that was committed before the call.
+    pub async fn catch_up(&self, deadline: Instant) -> Result<(), Error> {
+        if Bug::B05.is_injected() {
+            return Ok(());
+        }
+        Ok(self.group.read_barrier(proposal_deadline(deadline)).await?)
+    }
+}
+
+pub(crate) async fn propose(
+    group: &Group<Outcome>,
+    fault: &Fault,
+    parts: Vec<Bytes>,
+    deadline: Instant,
+) -> Result<Outcome, Error> {
+    propose_sends(group, fault, parts, 0, deadline).await
+}
+
+async fn propose_sends(
+    group: &Group<Outcome>,
+    fault: &Fault,
+    parts: Vec<Bytes>,
+    sends: usize,
+    deadline: Instant,
+) -> Result<Outcome, Error> {
+    // A fault names the send itself.
+    let tag = parts[0][usize::from(matches!(parts[0][0], PlacedSend::TAG | KeyedSend::TAG))];
+    fault.before(tag).await;
+    let deadline = proposal_deadline(deadline);
+    let outcome = raft::internal::propose_sends(group, parts, sends, deadline).await?;
+    fault.after(tag).await;
+    match outcome {
+        Outcome::Rejected(rejection) => Err(rejection.into()),
+        outcome => Ok(outcome),
+    }
+}
+
+pub(crate) fn proposal_deadline(deadline: Instant) -> Instant {
+    let now = Instant::now();
+    let left = deadline.saturating_duration_since(now).saturating_sub(RESPONSE_MARGIN);
+    now + left.min(MAX_PROPOSAL_WAIT)
+}
+
+/// Panics on an outcome that the command cannot have: the state machine and its caller disagree.
+pub(crate) fn unexpected(outcome: &Outcome) -> ! {
+    panic!("a command returned the outcome of another: {outcome:?}")
+}
+
+/// The version of a change: the requested one, or for 0 the time in Unix milliseconds, which is
+/// similar on all nodes. A clock that is behind must not prevent a change.
+pub(crate) fn next_version(requested: u64, current: u64) -> u64 {
+    if requested > 0 { requested } else { wall_now().0.max(current.saturating_add(1)) }
+}

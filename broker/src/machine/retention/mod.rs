@@ -1,7 +1,0 @@
-//! Expires and relocates messages.
-
-pub(crate) mod commands;
-mod expire;
-mod relocate;
-
-pub(crate) use commands::{Expire, Reference, Relocate};

@@ -1,8 +1,0 @@
-//! Records in the store.
-
-pub(crate) mod handover;
-pub(crate) mod in_flight;
-pub(crate) mod offset_page;
-pub(crate) mod progress;
-pub(crate) mod reset;
-pub(crate) mod subscription;

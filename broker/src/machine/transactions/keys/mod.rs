@@ -1,4 +1,0 @@
-//! Records in the store.
-
-pub(crate) mod half;
-pub(crate) mod resolution;

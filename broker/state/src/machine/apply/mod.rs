@@ -1,0 +1,35 @@
+//! The table of commands, the apply loop and the digest.
+
+pub mod adapter;
+#[cfg(test)]
+mod aging_test;
+#[cfg(test)]
+pub(crate) mod bystanders_test;
+#[cfg(test)]
+mod classic_test;
+#[cfg(test)]
+mod codec_test;
+#[cfg(test)]
+mod deferred_test;
+mod digest;
+pub mod entries;
+#[cfg(test)]
+mod fifo_test;
+#[cfg(test)]
+mod golden_test;
+#[cfg(test)]
+mod keys_test;
+#[cfg(test)]
+mod limits_test;
+mod lite;
+mod lock;
+pub mod mark;
+mod raise_level;
+mod rollouts;
+#[cfg(test)]
+mod rollouts_test;
+#[cfg(test)]
+pub(crate) mod script;
+pub mod table;
+#[cfg(test)]
+mod tier_test;

@@ -1,0 +1,156 @@
+//! Feature levels: the commands that may be proposed while replicas of two releases share a group.
+//!
+//! A replica stops at a command that it does not know, because skipping it would make its state
+//! diverge. So each command has a *feature level*, and the group's level is part of the replicated
+//! state. The leader raises it with [`RaiseLevel`] once every member reports support, and proposes
+//! no command of a higher level before. The level never falls: a release that does not support it
+//! refuses to start.
+//!
+//! The first new command after a release raises [`LEVEL`] by one.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use bytes::{BufMut, BytesMut};
+
+use super::codec::{DecodeError, Encoding, Input};
+
+/// The highest feature level that this release supports. `docs/protocol/commands.md` lists the
+/// commands of each level.
+pub const LEVEL: u32 = proto::internal::build_info::FEATURE_LEVEL;
+
+/// From this level on, messages share in-flight records, and each consumer group has its own budget.
+pub const SHARED_RECORDS: u32 = 2;
+
+/// From this level on, classic clients are served.
+pub const CLASSIC: u32 = 4;
+
+/// From this level on, a classic message may need a command of over 8 MiB, and a retry records its
+/// delay level.
+pub const CLASSIC_SETTINGS: u32 = 6;
+
+/// From this level on, consume queue entries have the checksum of their message.
+pub(crate) const MESSAGE_CHECKSUMS: u32 = 6;
+
+/// From this level on, a summary of the key index is written in steps, so the store may hold a part.
+pub(crate) const PARTIAL_SUMMARIES: u32 = 6;
+
+/// From this level on, only `ConfirmDeliveries` renews a delivery for the first time.
+pub const CONFIRMED_DELIVERIES: u32 = 7;
+
+/// From this level on, classic retries move to the consumers of gRPC.
+pub const MOVED_RETRIES: u32 = 7;
+
+/// From this level on, an append indexes any number of keys.
+pub const MANY_KEYS: u32 = 7;
+
+/// From this level on, every replica reads both forms of a recall handle.
+pub const COMMON_RECALL_HANDLES: u32 = 7;
+
+/// From this level on, every leader knows the request modes of consumer groups.
+pub const REQUEST_MODES: u32 = 7;
+
+/// From this level on, a restored broker group reuses no id.
+pub const HISTORIES: u32 = 7;
+
+/// From this level on, messages can move to tiered storage.
+pub const TIERED_STORAGE: u32 = 8;
+
+/// From this level on, every replica reads tickets that hold the whole topic id.
+pub(crate) const WIDE_TICKETS: u32 = 9;
+
+/// From this level on, a skip names its blocks, and topics can be rebuilt from tiered objects.
+pub const TIER_RECOVERY: u32 = 9;
+
+/// From this level on, a specification is stored with one command, and a deletion leaves a tombstone.
+pub const SPECS: u32 = proto::internal::spec::LEVEL;
+
+/// From this level on, members with different filters skip no message for each other.
+pub const ROLLOUTS: u32 = 10;
+
+/// From this level on, any stored message can be resent to one consumer group.
+pub const RESENT_MESSAGES: u32 = 9;
+
+/// Resent messages do not count against their topic's size limit.
+pub(crate) const UNCOUNTED_COPIES: u32 = 10;
+
+/// The timers of a deleted topic are dropped before they are due.
+pub const DROPPED_TIMERS: u32 = 10;
+
+/// From this level on, keys are handed over at a change of placement, and a topic can deduplicate.
+pub const PLACED_SENDS: u32 = proto::internal::placement::LEVEL;
+
+/// From this level on, the limits that delete messages are recorded.
+pub const AGREED_LIMITS: u32 = 10;
+
+/// From this level on, the forks of queues and the admissions of their readers are recorded.
+pub(crate) const FORKS: u32 = 10;
+
+/// From this level on, the messages of producers are counted, and a failover can be called off.
+pub(crate) const SEND_TOTAL: u32 = 10;
+
+/// From this level on, a repeat is told by its content, and a half message takes its key at its commit.
+pub const EXACT_KEYS: u32 = proto::internal::placement::EXACT_KEYS_LEVEL;
+
+/// From this level on, a consumer group can read every lite topic of its parent.
+pub const WILDCARD_GROUPS: u32 = 10;
+
+/// From this level on, a topic can be traced.
+pub const TRACES: u32 = proto::internal::trace::LEVEL;
+
+/// From this level on, lifted quotas and missed deletions are recorded, so that others catch up.
+pub const CATCH_UP: u32 = proto::internal::spec::CATCH_UP_LEVEL;
+
+/// Raises the group's feature level, unless it is already that high. Returns `Done`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RaiseLevel {
+    pub level: u32,
+}
+
+impl Encoding for RaiseLevel {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u32(self.level);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let found = input.u32()?;
+        let supported = supported_level();
+        if found > supported {
+            return Err(DecodeError::NewerLevel { found, supported });
+        }
+        Ok(Self { level: found })
+    }
+}
+
+/// The supported level. Global because it is a property of the build; tests override it to simulate
+/// another release.
+static SUPPORTED_LEVEL: AtomicU32 = AtomicU32::new(LEVEL);
+
+/// The highest feature level that this process supports.
+pub fn supported_level() -> u32 {
+    SUPPORTED_LEVEL.load(Ordering::Relaxed)
+}
+
+/// Makes this process behave like a release that supports `level`. For tests; call it before
+/// anything starts.
+pub fn override_supported_level(level: u32) {
+    SUPPORTED_LEVEL.store(level, Ordering::Relaxed);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::apply::table::Command;
+
+    #[test]
+    fn a_level_that_this_release_does_not_understand_stops_it() {
+        let level = LEVEL + 1;
+        let bytes = Command::RaiseLevel(RaiseLevel { level }).encode().remove(0);
+        let error = Command::decode(bytes).unwrap_err();
+        assert_eq!(error, DecodeError::NewerLevel { found: level, supported: LEVEL });
+        let text = error.to_string();
+        assert!(
+            text.contains(&format!("level {level}")) && text.contains(&format!("up to {LEVEL}")),
+            "{text}"
+        );
+    }
+}

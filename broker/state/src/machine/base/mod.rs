@@ -1,0 +1,21 @@
+//! The types that every feature uses: encoding, feature levels, outcomes and limits.
+
+pub mod codec;
+pub(crate) mod core;
+pub mod hasher;
+pub mod keys;
+pub mod level;
+pub mod limits;
+pub mod outcome;
+pub(crate) mod send_total;
+pub mod trace;
+
+pub(crate) use codec::{DecodeError, Encoding, Input};
+pub(crate) use core::{ApplyContext, Core};
+pub(crate) use hasher::{Digest, DigestHasher};
+pub(crate) use keys::frontier::Frontier;
+pub use outcome::Outcome;
+pub(crate) use outcome::{
+    AckOutcome, AppendResult, Effect, Granted, LiteRejection, Location, RecallOutcome, Rejection,
+    ScheduleResult, StoredOnce, TimerId,
+};

@@ -1,0 +1,93 @@
+//! The latest deletions of topics, consumer groups and quotas. Without them, a broker group would
+//! copy a deleted specification back from one that has not deleted it yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::keys::tombstone::{self, Kind};
+use crate::machine::base::{Core, DigestHasher, level};
+use crate::store::{self, Kv};
+
+/// Beyond it, the tombstone with the lowest version is forgotten.
+const CAPACITY: usize = 4096;
+
+/// For each name, a version that no part of the deleted specification exceeds.
+#[derive(Debug)]
+pub struct Tombstones {
+    by_name: BTreeMap<(Kind, String), u64>,
+    by_version: BTreeSet<(u64, (Kind, String))>,
+}
+
+impl Tombstones {
+    pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
+        let by_name = tombstone::load(kv)?;
+        let by_version = by_name.iter().map(|(key, version)| (*version, key.clone())).collect();
+        Ok(Self { by_name, by_version })
+    }
+
+    /// 0 if there is none.
+    pub(super) fn version(&self, kind: Kind, name: &str) -> u64 {
+        self.by_name.get(&(kind, name.to_owned())).copied().unwrap_or(0)
+    }
+
+    pub fn by_name(&self) -> &BTreeMap<(Kind, String), u64> {
+        &self.by_name
+    }
+
+    pub(crate) fn has_topic(&self, name: &str) -> bool {
+        !self.by_name.is_empty() && self.version(Kind::Topic, name) > 0
+    }
+
+    /// `version` is the highest of the deleted parts. Versions are times, so log time also covers
+    /// the changes that this broker group has missed.
+    pub(super) fn add(&mut self, core: &mut Core, kind: Kind, name: &str, version: u64) {
+        if core.level < level::SPECS {
+            return;
+        }
+        let version = version.max(core.stamp.0).max(self.version(kind, name));
+        self.put(core, kind, name, version);
+    }
+
+    /// Stores exactly this version.
+    pub(super) fn put(&mut self, core: &mut Core, kind: Kind, name: &str, version: u64) {
+        tombstone::put(&mut core.batch, kind, name, version);
+
+        let key = (kind, name.to_owned());
+        if let Some(previous) = self.by_name.insert(key.clone(), version) {
+            self.by_version.remove(&(previous, key.clone()));
+        }
+        self.by_version.insert((version, key));
+
+        if self.by_name.len() > CAPACITY
+            && let Some((_, oldest)) = self.by_version.pop_first()
+        {
+            tombstone::delete(&mut core.batch, oldest.0, &oldest.1);
+            self.by_name.remove(&oldest);
+        }
+    }
+
+    pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
+        self.by_name.iter().fold(fold, |fold, ((kind, name), version)| {
+            fold.word(*kind as u64).bytes(name.as_bytes()).word(*version)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::apply::script::Script;
+
+    #[test]
+    fn only_the_latest_are_kept() {
+        let mut script = Script::new();
+        let state = &mut script.state;
+        state.core.level = level::SPECS;
+        for version in 1..=CAPACITY as u64 + 2 {
+            let name = format!("t{version}");
+            state.catalog.tombstones.add(&mut state.core, Kind::Topic, &name, version);
+        }
+        let tombstones = script.restarted().state.catalog.tombstones;
+        assert_eq!(tombstones.by_name.len(), CAPACITY);
+        assert_eq!(["t2", "t3"].map(|name| tombstones.version(Kind::Topic, name)), [0, 3]);
+    }
+}

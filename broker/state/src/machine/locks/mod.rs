@@ -1,0 +1,7 @@
+//! The queue locks of orderly consumers.
+
+pub mod commands;
+pub(crate) mod keys;
+pub(crate) mod state;
+
+pub(crate) use commands::QueueLocks;

@@ -1,0 +1,8 @@
+//! Records in the store.
+
+pub(crate) mod handover;
+pub mod in_flight;
+pub(crate) mod offset_page;
+pub mod progress;
+pub mod reset;
+pub(crate) mod subscription;

@@ -1,0 +1,4 @@
+//! Records in the store.
+
+pub mod half;
+pub mod resolution;

@@ -1,0 +1,7 @@
+//! Users and their policies.
+
+pub mod commands;
+mod keys;
+pub(crate) mod records;
+
+pub(crate) use commands::PutUser;

@@ -1,0 +1,62 @@
+//! Queries about rollouts.
+
+use std::sync::Arc;
+
+use proto::{ConsumerGroup, Filter, QueueId, QueueOffset, Topic};
+
+use crate::machine::rollouts::{OffsetSet, Rollout};
+use crate::machine::state::State;
+
+impl State {
+    #[doc(hidden)]
+    pub fn rollout(&self, group: &ConsumerGroup, topic: &Topic) -> Option<&Rollout> {
+        if self.rollouts.is_empty() {
+            return None;
+        }
+        self.rollouts.get(self.catalog.topics.id(topic)?, group)
+    }
+
+    /// The recorded filters; `None` while the members agree. Lite subscriptions have no rollouts.
+    #[doc(hidden)]
+    pub fn rollout_filters(&self, group: &ConsumerGroup, topic: &Topic) -> Option<&Arc<[Filter]>> {
+        let filters = &self.rollout(group, topic)?.filters;
+        (!filters.is_empty() && self.bound_topic(group) != Some(topic)).then_some(filters)
+    }
+
+    #[doc(hidden)]
+    pub fn rollouts_of(&self, group: &ConsumerGroup) -> impl Iterator<Item = (&Topic, &Rollout)> {
+        let rollouts = self.rollouts.of_group(group);
+        rollouts.map(|(topic, rollout)| (self.catalog.topics.get(topic).name(), rollout))
+    }
+
+    #[doc(hidden)]
+    pub fn set_aside(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
+    ) -> Option<&OffsetSet> {
+        self.rollout(group, topic)?.set_aside.get(&queue)
+    }
+
+    #[doc(hidden)]
+    pub fn is_set_aside(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> bool {
+        self.set_aside(group, topic, queue).is_some_and(|offsets| offsets.contains(offset))
+    }
+
+    pub(super) fn set_aside_below(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
+        end: QueueOffset,
+    ) -> u64 {
+        self.set_aside(group, topic, queue).map_or(0, |offsets| offsets.count_below(end))
+    }
+}

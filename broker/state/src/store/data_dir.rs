@@ -1,0 +1,282 @@
+//! Creates and locks the data directory, which one process uses at a time.
+
+use std::fs::{File, OpenOptions, Permissions, TryLockError};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use proto::internal::replace_file;
+
+/// A locked data directory. The kernel releases the lock when the process exits.
+#[derive(Debug)]
+pub struct DataDir {
+    path: PathBuf,
+    _lock: File,
+}
+
+/// The directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum DataDirError {
+    /// Another process holds the lock.
+    #[error("data directory {path} is in use by another broker")]
+    InUse {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The directory is not empty and contains no broker files.
+    #[error(
+        "data directory {path} contains {found}, which is not broker data: use a dedicated \
+         directory"
+    )]
+    Foreign {
+        /// The directory.
+        path: PathBuf,
+        /// One of the foreign files.
+        found: String,
+    },
+    /// An I/O operation failed.
+    #[error("{action} {path}")]
+    Io {
+        /// The operation that failed.
+        action: &'static str,
+        /// The path it failed on.
+        path: PathBuf,
+        /// The underlying error.
+        source: io::Error,
+    },
+}
+
+pub const LOCK_FILE: &str = "lock";
+pub const RAFT_DIR: &str = "raft";
+pub const STATE_DIR: &str = "state";
+const ROCKETMQ_FILES: [&str; 4] = ["commitlog", "consumequeue", "checkpoint", "abort"];
+/// Marker file: the state is corrupt and must not be used.
+const CORRUPT_MARKER: &str = "state.damaged";
+/// Marker file with Raft addresses: the data must be discarded, and the node must join there as a
+/// standby. It is renamed to the second once the data is gone.
+const REJOIN_MARKER: &str = "rejoin";
+const REJOINED_MARKER: &str = "rejoined";
+/// The last export of lost messages. It is in the Raft directory, so that a rejoin removes it.
+const EXPORT_FILE: &str = "exported";
+/// Tolerated, because a file system has this directory at its root.
+pub const LOST_FOUND: &str = "lost+found";
+/// `mqadmin localCluster` keeps its data under the default data directory.
+const LOCAL_CLUSTER: &str = "local-cluster";
+
+/// Restricts a data directory to its owner, because it holds secret keys once there are users.
+pub fn make_private(path: &Path) -> Result<(), DataDirError> {
+    let action = "restrict permissions of the data directory";
+    std::fs::set_permissions(path, Permissions::from_mode(0o700))
+        .map_err(|source| DataDirError::Io { action, path: path.to_owned(), source })
+}
+
+impl DataDir {
+    /// Creates the directory if needed and locks it.
+    pub fn lock(path: &Path) -> Result<DataDir, DataDirError> {
+        let failed = |action, path: &Path| {
+            let path = path.to_owned();
+            move |source| DataDirError::Io { action, path, source }
+        };
+        std::fs::create_dir_all(path).map_err(failed("create data directory", path))?;
+        if let Some(found) = find_foreign_file(path).map_err(failed("list", path))? {
+            return Err(DataDirError::Foreign { path: path.to_owned(), found });
+        }
+        let lock_path = path.join(LOCK_FILE);
+        let lock = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(&lock_path)
+            .map_err(failed("open lock file", &lock_path))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(DataDir { path: path.to_owned(), _lock: lock }),
+            Err(TryLockError::WouldBlock) => Err(DataDirError::InUse { path: path.to_owned() }),
+            Err(TryLockError::Error(source)) => {
+                Err(DataDirError::Io { action: "lock", path: lock_path, source })
+            }
+        }
+    }
+
+    /// Directory of the replicated log.
+    pub fn raft(&self) -> PathBuf {
+        self.path.join(RAFT_DIR)
+    }
+
+    /// Where the `raft` crate keeps the log's files.
+    #[doc(hidden)]
+    pub fn log(&self) -> PathBuf {
+        self.raft().join("log")
+    }
+
+    /// Another handle, which shares the lock.
+    #[doc(hidden)]
+    pub fn try_clone(&self) -> io::Result<DataDir> {
+        Ok(DataDir { path: self.path.clone(), _lock: self._lock.try_clone()? })
+    }
+
+    /// Marks the state as corrupt, so that the next start discards it.
+    pub fn mark_state_corrupt(&self) -> io::Result<()> {
+        let file = File::create(self.path.join(CORRUPT_MARKER))?;
+        file.sync_all()?;
+        File::open(&self.path)?.sync_all()
+    }
+
+    /// Whether [`DataDir::mark_state_corrupt`] was called since the state was last removed.
+    pub fn is_state_marked_corrupt(&self) -> bool {
+        self.path.join(CORRUPT_MARKER).exists()
+    }
+
+    /// Removes the state. It is rebuilt from a snapshot and the log, or from another replica.
+    pub fn remove_state(&self) -> io::Result<()> {
+        let state = self.state();
+        match empty(&state) {
+            Ok(()) => File::open(&state)?.sync_all()?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+        match std::fs::remove_file(self.path.join(CORRUPT_MARKER)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn record_export(&self, export: &[u8]) -> io::Result<()> {
+        let temporary = self.raft().join("exported.new");
+        replace_file(&self.raft().join(EXPORT_FILE), &temporary, export)
+    }
+
+    /// The bytes of the last [`Self::record_export`]; empty if they cannot be read.
+    #[doc(hidden)]
+    pub fn recorded_export(&self) -> Option<Vec<u8>> {
+        match std::fs::read(self.raft().join(EXPORT_FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            bytes => Some(bytes.unwrap_or_default()),
+        }
+    }
+
+    /// Makes the next start discard all data, and join the members at `seeds` as a standby.
+    #[doc(hidden)]
+    pub fn request_rejoin(&self, seeds: &[String]) -> Result<(), DataDirError> {
+        let temporary = self.path.join("rejoin.new");
+        replace_file(&self.path.join(REJOIN_MARKER), &temporary, seeds.join("\n").as_bytes())
+            .map_err(|source| DataDirError::Io { action: "write", path: temporary, source })
+    }
+
+    /// Discards the log and the state if a rejoin was requested, and returns whether it was.
+    #[doc(hidden)]
+    pub fn discard_for_rejoin(&self) -> Result<bool, DataDirError> {
+        let marker = self.path.join(REJOIN_MARKER);
+        if !marker.exists() {
+            return Ok(false);
+        }
+        let discard = || {
+            self.remove_state()?;
+            empty(&self.log())?;
+            File::open(self.log())?.sync_all()?;
+            empty_except(&self.raft(), &[LOST_FOUND, "log"])?;
+            File::open(self.raft())?.sync_all()?;
+            std::fs::rename(&marker, self.path.join(REJOINED_MARKER))?;
+            File::open(&self.path)?.sync_all()
+        };
+        let path = self.path.clone();
+        discard().map(|()| true).map_err(|source| DataDirError::Io {
+            action: "empty",
+            path,
+            source,
+        })
+    }
+
+    /// The addresses of the last rejoin, if there was one.
+    #[doc(hidden)]
+    pub fn rejoin_seeds(&self) -> Result<Option<Vec<String>>, DataDirError> {
+        let path = self.path.join(REJOINED_MARKER);
+        match std::fs::read_to_string(&path) {
+            Ok(text) => Ok(Some(text.lines().map(str::to_owned).collect())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(source) => Err(DataDirError::Io { action: "read", path, source }),
+        }
+    }
+
+    /// Directory of the state, which is derived from the log.
+    pub fn state(&self) -> PathBuf {
+        self.path.join(STATE_DIR)
+    }
+}
+
+/// Removes the contents of a directory but not the directory, which may be a mount point.
+pub fn empty(dir: &Path) -> io::Result<()> {
+    empty_except(dir, &[LOST_FOUND])
+}
+
+fn empty_except(dir: &Path, kept_directories: &[&str]) -> io::Result<()> {
+    for entry in std::fs::read_dir(dir)? {
+        let entry = entry?;
+        if !entry.file_type()?.is_dir() {
+            std::fs::remove_file(entry.path())?;
+        } else if !kept_directories.iter().any(|name| entry.file_name() == **name) {
+            std::fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns a file showing that the directory was never used by a broker and is not meant for one.
+fn find_foreign_file(path: &Path) -> io::Result<Option<String>> {
+    // RocketMQ's store has a lock file too.
+    if !path.join(RAFT_DIR).exists()
+        && let Some(name) = ROCKETMQ_FILES.iter().find(|name| path.join(name).exists())
+    {
+        return Ok(Some(format!("RocketMQ's {name} (docs/migration.md shows how to migrate)")));
+    }
+    let mut first = None;
+    for entry in std::fs::read_dir(path)? {
+        let name = entry?.file_name();
+        if [LOCK_FILE, RAFT_DIR, STATE_DIR].iter().any(|ours| name == **ours) {
+            return Ok(None);
+        }
+        if name != LOST_FOUND && name != LOCAL_CLUSTER {
+            first.get_or_insert_with(|| name.to_string_lossy().into_owned());
+        }
+    }
+    Ok(first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_full_of_something_else_is_left_alone() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::create_dir(dir.path().join("lost+found")).expect("create");
+        drop(DataDir::lock(dir.path()).expect("a new file system"));
+        std::fs::write(dir.path().join("notes.txt"), b"x").expect("write");
+        drop(DataDir::lock(dir.path()).expect("a broker's, with a note in it"));
+        let other = tempfile::tempdir().expect("a directory");
+        std::fs::write(other.path().join("thesis.tex"), b"x").expect("write");
+        let error = DataDir::lock(other.path()).expect_err("somebody's work").to_string();
+        assert!(error.contains("thesis.tex"), "{error}");
+        assert!(!other.path().join("lock").exists());
+    }
+
+    #[test]
+    fn a_directory_serves_one_process_at_a_time() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("a").join("b");
+        let held = DataDir::lock(&path).expect("free");
+        let error = DataDir::lock(&path).expect_err("held").to_string();
+        assert!(error.contains("in use"), "{error}");
+        drop(held);
+        DataDir::lock(&path).expect("free again");
+    }
+
+    #[test]
+    fn a_file_in_the_way_is_named() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("file");
+        std::fs::write(&path, b"x").expect("write");
+        let error = DataDir::lock(&path).expect_err("no directory").to_string();
+        assert!(error.contains("create data directory") && error.contains("file"), "{error}");
+    }
+}

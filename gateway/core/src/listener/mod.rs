@@ -1,0 +1,167 @@
+//! One port for plaintext and TLS, distinguished by the first byte of a connection.
+//!
+//! Half of the official clients default to TLS, the other half to plaintext.
+
+mod bind;
+mod connection;
+mod descriptors;
+#[doc(hidden)]
+pub mod diversion;
+mod proxy_protocol;
+mod refusals;
+mod setup;
+pub(crate) mod silent;
+mod slots;
+
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+
+use futures::Stream;
+use proto::internal::ErrorChain;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::mpsc,
+    time::timeout,
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tracing::{debug, warn};
+
+use self::refusals::Cause;
+pub use self::{
+    bind::bind,
+    connection::{ConnectionInfo, Io},
+    descriptors::raise_open_file_limit,
+};
+#[doc(hidden)]
+pub use self::{connection::ConnectionInfo as Arrival, incoming_with_limit as incoming_at_most};
+pub(crate) use self::{
+    descriptors::{connection_limit, peer_connection_limit},
+    refusals::Refusals,
+    setup::ConnectionSetup,
+    slots::Slots,
+};
+use crate::transport::Transport;
+pub use crate::transport::{TlsConfig, TlsError};
+
+/// A connection that has not completed its setup by then is closed.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The default limit of concurrent connections.
+pub const CONNECTIONS_MAX: usize = 10_000;
+
+/// Capacity of the queue of ready connections for the server.
+const READY_MAX: usize = 64;
+
+/// Pause after the process ran out of file descriptors, so as not to spin.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Accepts connections on all listeners and yields those that are ready for HTTP/2. The stream
+/// never ends and never fails; an error on one connection closes only that connection. Dropping the
+/// stream closes the ports.
+pub fn incoming(
+    listeners: Vec<TcpListener>,
+    tls: TlsConfig,
+) -> impl Stream<Item = io::Result<Io>> + Send + 'static {
+    incoming_with_limit(listeners, tls, CONNECTIONS_MAX)
+}
+
+/// Like [`incoming`], with a custom limit. At the limit, a connection that has begun no request
+/// is closed: the oldest one, or else the new one.
+pub fn incoming_with_limit(
+    listeners: Vec<TcpListener>,
+    tls: TlsConfig,
+    connections: usize,
+) -> impl Stream<Item = io::Result<Io>> + Send + 'static {
+    let setup = ConnectionSetup {
+        transport: Transport::with_certificate(tls),
+        ..ConnectionSetup::default()
+    };
+    accept(listeners, setup, connection_limit(connections))
+}
+
+/// Like [`incoming`], with the rules of `setup` and at most `connections` at a time.
+pub(crate) fn accept(
+    listeners: Vec<TcpListener>,
+    setup: ConnectionSetup,
+    connections: usize,
+) -> ReceiverStream<io::Result<Io>> {
+    let (ready, stream) = mpsc::channel(READY_MAX);
+    let slots = Slots::new(connections, Arc::clone(&setup.refusals));
+    let setup = Arc::new(setup);
+    for (number, listener) in listeners.into_iter().enumerate() {
+        let acceptor = Acceptor {
+            listener,
+            number,
+            setup: Arc::clone(&setup),
+            ready: ready.clone(),
+            slots: Arc::clone(&slots),
+        };
+        tokio::spawn(acceptor.run());
+    }
+    ReceiverStream::new(stream)
+}
+
+/// The accept loop of one port. All ports share the limits.
+struct Acceptor {
+    listener: TcpListener,
+    /// The index of the listener.
+    number: usize,
+    setup: Arc<ConnectionSetup>,
+    ready: mpsc::Sender<io::Result<Io>>,
+    slots: Arc<Slots>,
+}
+
+impl Acceptor {
+    async fn run(self) {
+        loop {
+            let accepted = tokio::select! {
+                accepted = self.listener.accept() => accepted,
+                () = self.ready.closed() => return,
+            };
+            match accepted {
+                Ok((socket, peer)) => self.spawn_setup(socket, peer).await,
+                Err(error) => {
+                    if is_exhausted(&error) {
+                        warn!(error = %ErrorChain(&error), "failed to accept a connection");
+                    }
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                }
+            }
+        }
+    }
+
+    async fn spawn_setup(&self, socket: TcpStream, peer: SocketAddr) {
+        let Some(slot) = self.slots.acquire(peer).await else { return };
+        let setup = Arc::clone(&self.setup);
+        let ready = self.ready.clone();
+        let number = self.number;
+        let established = self.slots.unless_evicted(peer, async move {
+            let Ok(result) =
+                timeout(SETUP_TIMEOUT, Box::pin(setup.run(socket, number, slot))).await
+            else {
+                setup.refusals.record(Cause::Timeout, peer);
+                return None;
+            };
+            result
+                .inspect_err(
+                    |error| debug!(%peer, error = %ErrorChain(&error), "connection closed before its first request"),
+                )
+                .ok()
+        });
+        tokio::spawn(async move {
+            if let Some(io) = established.await.flatten() {
+                // Fails only if the server has stopped.
+                drop(ready.send(Ok(io)).await);
+            }
+        });
+    }
+}
+
+/// Whether an accept error is worth logging. Connections aborted by the peer are not.
+fn is_exhausted(error: &io::Error) -> bool {
+    !matches!(
+        error.kind(),
+        io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::ConnectionReset
+            | io::ErrorKind::Interrupted
+    )
+}
