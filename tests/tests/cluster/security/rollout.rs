@@ -112,8 +112,14 @@ async fn security_is_turned_on_node_by_node_without_a_failed_send() {
     secured.until_admin_is_known().await;
     let anonymous = cluster.nodes[0].rpc();
     let before = cluster.nodes[0].process().log().len();
-    send(&anonymous, "orders").await.expect("audit mode refuses no send");
-    cluster.nodes[0].says(before, "the request is not signed").await;
+    // The load's sends are unsigned too, and equal refusals are logged only once in 10 s.
+    eventually("an unsigned send is audited", ELECTION, async || {
+        send(&anonymous, "orders").await.expect("audit mode refuses no send");
+        let log = cluster.nodes[0].process().log();
+        let is_audited = log[before..].contains("the request is not signed");
+        is_audited.then_some(()).ok_or_else(|| log[before..].to_owned())
+    })
+    .await;
     let (code, output) =
         tests::mqadmin::run(cluster, &list[0], "createUser -u x -p y", ELECTION).await;
     assert!(code == 1 && output.contains("not signed"), "{output}");
