@@ -25,6 +25,8 @@ pub(crate) struct Administration {
     pub(crate) disabled: Vec<ConsumerGroup>,
     /// The versions of versioned settings.
     pub(crate) versions: BTreeMap<SettingKey, u64>,
+    /// The version at which each quota was last lifted. It outlives the topic or group.
+    pub(crate) lifted: BTreeMap<SettingKey, u64>,
     /// The command that created each topic and group.
     pub(crate) topics_born: BTreeMap<Topic, u64>,
     pub(crate) groups_born: BTreeMap<ConsumerGroup, u64>,
@@ -128,19 +130,25 @@ impl Model {
     /// Applies the setting like its standalone command, unless a higher version is stored.
     pub(crate) fn put_setting(&mut self, now: u64, c: &PutSetting) -> Result<Outcome, Rejection> {
         let of = c.setting.of();
-        let current = self.administration.versions.get(&of).copied().unwrap_or(0);
+        let stored = self.administration.versions.get(&of).copied().unwrap_or(0);
+        let lifted = self.administration.lifted.get(&of).copied().unwrap_or(0);
+        let current = stored.max(lifted);
         if c.version < current {
             return Err(Rejection::StaleVersion { current });
         }
+
         match &c.setting {
             Setting::Group(c) => {
                 self.touch_group(&c.group, now);
                 self.groups.insert(c.group.clone(), c.config.clone());
             }
             Setting::Switch(c) => drop(self.switch_group(now, c)),
-            Setting::Quota(c) => {
-                self.put_quota(c);
-                if c.quota == Quota::default() {
+            Setting::Quota(put) => {
+                self.put_quota(put);
+                if put.quota == Quota::default() {
+                    if self.has_latest_level {
+                        self.administration.lifted.insert(of, c.version);
+                    }
                     return Ok(Outcome::Done);
                 }
             }

@@ -78,8 +78,8 @@ pub(crate) type ProgressKey = (ConsumerGroup, Topic, QueueId);
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Model {
-    /// The feature level was raised to 2.
-    pub(crate) shares_records: bool,
+    /// The feature level was raised from the first to the latest.
+    pub(crate) has_latest_level: bool,
     pub(crate) topics: BTreeMap<Topic, TopicModel>,
     pub(crate) groups: BTreeMap<ConsumerGroup, GroupConfig>,
     pub(crate) next: BTreeMap<ProgressKey, u64>,
@@ -158,7 +158,7 @@ impl Model {
             Command::PutLiveSetting(c) => self.put_live_setting(c),
             Command::PutUser(c) => self.put_user(c),
             Command::RaiseLevel(_) => {
-                self.shares_records = true;
+                self.has_latest_level = true;
                 Ok(Outcome::Done)
             }
             Command::DeadLetterExpired(_) | Command::RedriveToGroup(_) | Command::Lite(_) => {

@@ -124,7 +124,8 @@ impl Model {
                     ..holder(at, c, fresh.block, 0)
                 };
                 let last = block.last().map(|last| &self.held[&(place.clone(), *last)]);
-                let shared = last.filter(|last| self.shares_records && last.attempt == 0).cloned();
+                let shared =
+                    last.filter(|last| self.has_latest_level && last.attempt == 0).cloned();
                 self.held.insert(key, shared.unwrap_or(waits));
             }
         }
