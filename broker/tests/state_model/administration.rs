@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 
 use broker::command::{
     CloseQueues, Command, DeleteGroup, DeleteTopic, Expire, GroupConfig, Outcome, PutGroup,
-    PutQuota, PutRetention, PutSetting, Quota, QuotaTarget, Rejection, Retention, RetireTopic,
-    Setting, SettingKey, SettingKind, SwitchGroup,
+    PutQuota, PutRetention, PutSetting, Quota, QuotaTarget, RaiseLevel, Rejection, Retention,
+    RetireTopic, Setting, SettingKey, SettingKind, SwitchGroup, level,
 };
 use broker::state::State;
 use proptest::prelude::*;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use crate::model::{Model, ProgressKey};
-use crate::steps::{QUEUES, Step, group, topic};
+use crate::replica::Replica;
+use crate::steps::{Log, QUEUES, Step, group, topic};
 
 /// Admin state other than the settings of topics and groups.
 #[derive(Debug, Clone, Default)]
@@ -301,4 +302,24 @@ pub(crate) fn check(state: &State, model: &Model) {
         let retention = model.administration.retention.get(name).copied().unwrap_or_default();
         assert_eq!(topic.retention(), retention);
     }
+}
+
+/// Random logs seldom have this sequence.
+#[test]
+fn a_quota_older_than_its_lifting_is_refused_at_the_latest_level() {
+    let put = |version, messages_per_second| {
+        let quota = Quota { messages_per_second, bytes_per_second: 0 };
+        let setting = Setting::Quota(PutQuota { of: QuotaTarget::Topic(topic(0)), quota });
+        Step::Administer(Command::PutSetting(PutSetting { version, setting }))
+    };
+    let raise = Step::Administer(Command::RaiseLevel(RaiseLevel { level: level::LEVEL }));
+    let log = Log::of(&[vec![put(3, 0), put(1, 5), raise, put(3, 0), put(1, 5)]]);
+
+    let outcomes = log.outcomes.last().unwrap();
+    assert_eq!(outcomes[1], Outcome::Done);
+    assert_eq!(outcomes[4], Outcome::Rejected(Rejection::StaleVersion { current: 3 }));
+
+    let mut replica = Replica::in_memory(&log);
+    replica.run(&[]);
+    replica.check_views();
 }
