@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
+use serde_json::Value;
 use tests::process::Process;
 use tests::{Cluster, classic};
 
@@ -30,6 +31,8 @@ pub(crate) struct History {
     pub(crate) failures: Vec<String>,
     /// The broker group, queue and offset of each request 15.
     pub(crate) commits: BTreeSet<(String, u32, u64)>,
+    /// The broker group and id of each queue that it has unlocked, and not consumed from since.
+    pub(crate) released: BTreeSet<(String, u32)>,
 }
 
 pub(crate) type Histories = BTreeMap<&'static str, History>;
@@ -68,13 +71,18 @@ impl Load {
                 continue;
             };
             match words[..] {
-                [millisecond, _, "ok", body, broker, queue, offset] => history.events.push(Event {
-                    millisecond: millisecond.parse().expect("a time"),
-                    body: body.to_owned(),
-                    broker: broker.to_owned(),
-                    queue: queue.parse().expect("a queue"),
-                    offset: offset.parse().expect("an offset"),
-                }),
+                [millisecond, _, "ok", body, broker, queue, offset] => {
+                    let event = Event {
+                        millisecond: millisecond.parse().expect("a time"),
+                        body: body.to_owned(),
+                        broker: broker.to_owned(),
+                        queue: queue.parse().expect("a queue"),
+                        offset: offset.parse().expect("an offset"),
+                    };
+                    history.released.remove(&(event.broker.clone(), event.queue));
+                    history.events.push(event);
+                }
+                [_, _, "unlock", body] => history.released.extend(self.unlocked_queues(body)),
                 [_, _, "commit", broker, queue, offset] => {
                     // Clients send -1 for a queue without an offset.
                     let queue = queue.parse().expect("a queue");
@@ -85,6 +93,21 @@ impl Load {
             }
         }
         histories
+    }
+
+    /// The queues of this load's topic in the body of an unlock request.
+    fn unlocked_queues(&self, body: &str) -> Vec<(String, u32)> {
+        let body: Value = serde_json::from_str(body).expect("JSON");
+
+        let mut queues = Vec::new();
+        for queue in body["mqSet"].as_array().expect("queues") {
+            if queue["topic"] == self.topic {
+                let broker = queue["brokerName"].as_str().expect("a broker group");
+                let id = serde_json::from_value(queue["queueId"].clone()).expect("a queue");
+                queues.push((broker.to_owned(), id));
+            }
+        }
+        queues
     }
 
     /// Whether both consumers have each message of `sent`, at the position that its send returned.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use proto::remoting::Frame;
 use serde_json::{Value, json};
@@ -11,6 +12,7 @@ use crate::load::{CONSUMERS, Load};
 
 const QUERY_OFFSET: i32 = 14;
 const LOCK_QUEUES: i32 = 41;
+const UNLOCK_QUEUES: i32 = 42;
 const OFFSET_NOT_FOUND: i32 = 22;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +25,7 @@ pub(crate) struct Queue {
 #[derive(Debug)]
 pub(crate) struct Probe {
     connection: Connection,
+    loads: Arc<[Load]>,
     queues: Vec<Queue>,
     /// By consumer and queue.
     committed: BTreeMap<(&'static str, Queue), u64>,
@@ -33,14 +36,25 @@ pub(crate) struct Probe {
 
 impl Probe {
     /// The orderly consumers must hold all `queues` by now.
-    pub(crate) async fn open(access_point: SocketAddr, queues: Vec<Queue>) -> Self {
+    pub(crate) async fn open(
+        access_point: SocketAddr,
+        loads: Arc<[Load]>,
+        queues: Vec<Queue>,
+    ) -> Self {
         let connection = Connection::open(access_point).await;
-        Self { connection, queues, committed: BTreeMap::new(), rewinds: Vec::new(), refusals: 0 }
+        Self {
+            connection,
+            loads,
+            queues,
+            committed: BTreeMap::new(),
+            rewinds: Vec::new(),
+            refusals: 0,
+        }
     }
 
     pub(crate) async fn check(&mut self) {
         for queue in self.queues.clone() {
-            self.lock_is_refused(&queue).await;
+            self.check_lock(&queue).await;
             for consumer in CONSUMERS {
                 self.read_offset(consumer, &queue).await;
             }
@@ -51,7 +65,11 @@ impl Probe {
     pub(crate) fn has_evidence(&self) -> Result<(), String> {
         let advanced = self.committed.values().filter(|offset| **offset > 0).count();
         let has_evidence = self.refusals > 0 && advanced == self.queues.len() * CONSUMERS.len();
-        if has_evidence { Ok(()) } else { Err(format!("{self:?}")) }
+        if has_evidence {
+            Ok(())
+        } else {
+            Err(format!("{} refusals, offsets {:?}", self.refusals, self.committed))
+        }
     }
 
     /// An offset goes back only if its consumer asks for that. A client does so when its commit
@@ -67,18 +85,28 @@ impl Probe {
         }
     }
 
-    async fn lock_is_refused(&mut self, queue: &Queue) {
-        let body = json!({
-            "consumerGroup": format!("{}-orderly", queue.topic),
-            "clientId": "rival",
-            "mqSet": [{ "topic": queue.topic, "brokerName": queue.broker, "queueId": queue.id }],
-        });
-        let request = Frame::new(LOCK_QUEUES).with_body(body.to_string());
-        if let Some(response) = self.connection.try_call(request).await.filter(|it| it.code == 0) {
-            let granted: Value = serde_json::from_slice(&response.body).expect("JSON");
-            assert_eq!(granted["lockOKMQSet"], json!([]), "a queue has two orderly holders");
+    /// The lock must be refused, unless its holder has given the queue up. A consumer does that for
+    /// a moment when a broker forces a rebalance on it.
+    async fn check_lock(&mut self, queue: &Queue) {
+        let response = self.connection.try_call(lock_request(LOCK_QUEUES, queue)).await;
+        let Some(response) = response.filter(|response| response.code == 0) else { return };
+
+        let granted: Value = serde_json::from_slice(&response.body).expect("JSON");
+        if granted["lockOKMQSet"] == json!([]) {
             self.refusals += 1;
+            return;
         }
+
+        assert!(self.is_released(queue), "{queue:?} has two orderly holders");
+        eprintln!("the probe locked {queue:?}, which its consumer had unlocked");
+
+        // If this fails, the next check is granted the lock again, and repeats it.
+        self.connection.try_call(lock_request(UNLOCK_QUEUES, queue)).await;
+    }
+
+    fn is_released(&self, queue: &Queue) -> bool {
+        let load = self.loads.iter().find(|load| load.topic == queue.topic).expect("a load");
+        load.histories()["orderly"].released.contains(&(queue.broker.clone(), queue.id))
     }
 
     async fn read_offset(&mut self, consumer: &'static str, queue: &Queue) {
@@ -97,4 +125,14 @@ impl Probe {
             self.rewinds.push((consumer, queue.clone(), before, offset));
         }
     }
+}
+
+/// A lock or unlock request of another member of the orderly consumer group.
+fn lock_request(code: i32, queue: &Queue) -> Frame {
+    let body = json!({
+        "consumerGroup": format!("{}-orderly", queue.topic),
+        "clientId": "rival",
+        "mqSet": [{ "topic": queue.topic, "brokerName": queue.broker, "queueId": queue.id }],
+    });
+    Frame::new(code).with_body(body.to_string())
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tests::{Cluster, eventually};
@@ -24,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) type Mark = Vec<Histories>;
 
 pub(crate) struct Run {
-    loads: Vec<Load>,
+    loads: Arc<[Load]>,
     /// The broker group that has the faults.
     broker: String,
     started: Mark,
@@ -63,7 +64,8 @@ impl Run {
             })
         })
         .await;
-        let mut probe = Probe::open(addresses[0], queues).await;
+        let loads = Arc::<[Load]>::from(loads);
+        let mut probe = Probe::open(addresses[0], Arc::clone(&loads), queues).await;
         let (stop_probing, mut stopped) = oneshot::channel();
         let probing = tokio::spawn(async move {
             while tokio::time::timeout(POLL_INTERVAL, &mut stopped).await.is_err() {

@@ -26,13 +26,15 @@ import org.apache.rocketmq.remoting.protocol.RemotingCommand;
  * selects some of the clients by name, and `accessKey` and `secretKey` are the credentials.
  *
  * <p>Prints a line for each event: `MILLISECONDS CLIENT ok BODY BROKER QUEUE OFFSET`,
- * `MILLISECONDS CLIENT commit BROKER QUEUE OFFSET` or `MILLISECONDS CLIENT failed ERROR`.
+ * `MILLISECONDS CLIENT commit BROKER QUEUE OFFSET`, `MILLISECONDS CLIENT unlock REQUEST_BODY` or
+ * `MILLISECONDS CLIENT failed ERROR`.
  */
 final class FaultLoad {
   private static final long SEND_INTERVAL_MS = 25;
   private static final int ASYNC_IN_FLIGHT = 256;
   private static final int START_ATTEMPTS = 3;
   private static final int UPDATE_CONSUMER_OFFSET = 15;
+  private static final int UNLOCK_BATCH_MQ = 42;
   private static final long START = System.nanoTime();
   private static final List<String> CLIENTS =
       List.of(System.getProperty("clients", "sync,async,selector,push,orderly").split(","));
@@ -77,7 +79,7 @@ final class FaultLoad {
       return;
     }
     for (int attempt = 1; ; attempt++) {
-      var consumer = new DefaultMQPushConsumer(group + "-" + name, commitLogger(name), new AllocateMessageQueueAveragely());
+      var consumer = new DefaultMQPushConsumer(group + "-" + name, requestLogger(name), new AllocateMessageQueueAveragely());
       consumer.setNamesrvAddr(nameServers);
       consumer.subscribe(topic, "*");
       addListener.accept(consumer);
@@ -93,12 +95,15 @@ final class FaultLoad {
     }
   }
 
-  private RPCHook commitLogger(String name) {
+  private RPCHook requestLogger(String name) {
     return new RPCHook() {
       @Override
       public void doBeforeRequest(String address, RemotingCommand request) {
         if (SIGNER != null) {
           SIGNER.doBeforeRequest(address, request);
+        }
+        if (request.getCode() == UNLOCK_BATCH_MQ) {
+          print(name, "unlock " + new String(request.getBody(), StandardCharsets.UTF_8));
         }
         if (request.getCode() == UPDATE_CONSUMER_OFFSET) {
           request.makeCustomHeaderToNet();
