@@ -47,6 +47,7 @@ fn with_rocketmq_5_5() {
         passed.push(passes(holds::do_not_begin_behind_a_stuck_consumer(&site, &mut clients)).await);
         clients.resume();
         assert!(!passed.contains(&false), "{passed:?}");
+        holds::until_the_stuck_consumer_is_back(&clients).await;
 
         at("old-a", send("filtered", "TAGS=other;")).await.unwrap();
         let output = site.move_topic(&format!("finish --all {WAITS}"), 0).await;

@@ -111,11 +111,24 @@ pub(crate) async fn end_although_a_consumer_filters(site: &Site, clients: &Proce
 pub(crate) async fn do_not_begin_behind_a_stuck_consumer(site: &Site, clients: &mut Process) {
     clients.pause();
     for tag in ["other", "wanted"] {
-        at("old-a", send("filtered", &format!("TAGS={tag};"))).await.unwrap();
+        at("old-a", send("filtered", &format!("TAGS={tag};KEYS=stuck;"))).await.unwrap();
     }
     // The messages must be older than the lag that is tolerated.
     tokio::time::sleep(Duration::from_secs(3)).await;
     let waits = ["announced", " 1 messages are unconsumed by group filtered", "nothing is held"];
     expect(site, "switch -t filtered", 1, &waits).await;
     await_route("filtered", "old-a=6 old-b=6 broker-a=4").await;
+}
+
+/// Its pulls may have timed out in the pause. It then closes its connections, and registers again.
+pub(crate) async fn until_the_stuck_consumer_is_back(clients: &Process) {
+    await_line(clients, "got filtered stuck").await;
+
+    let members = Frame::new(38).with("consumerGroup", "filtered");
+    for broker in ["old-a", "old-b"] {
+        eventually("the consumer is registered", TIMEOUT, async || {
+            at(broker, members.clone()).await
+        })
+        .await;
+    }
 }

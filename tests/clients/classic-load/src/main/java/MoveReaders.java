@@ -12,6 +12,8 @@ import org.apache.rocketmq.common.message.MessageExt;
 public final class MoveReaders {
     private static final int INTERVAL_MS = 1000;
     private static final int MAX_ROUNDS = 3600;
+    /** A lite pull consumer's report blocks one of these threads, and needs another. The default is one a core. */
+    private static final int CALLBACK_THREADS = 16;
 
     private MoveReaders() {}
 
@@ -48,6 +50,7 @@ public final class MoveReaders {
 
     private static <T extends ClientConfig> T configure(T client) {
         client.setMqClientApiTimeout(20_000);
+        client.setClientCallbackExecutorThreads(CALLBACK_THREADS);
         client.setPollNameServerInterval(INTERVAL_MS);
         client.setHeartbeatBrokerInterval(INTERVAL_MS);
         client.setPersistConsumerOffsetInterval(INTERVAL_MS);
