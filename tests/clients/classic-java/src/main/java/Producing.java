@@ -12,6 +12,7 @@ import org.apache.rocketmq.client.producer.SendStatus;
 import org.apache.rocketmq.client.producer.TransactionListener;
 import org.apache.rocketmq.client.producer.TransactionMQProducer;
 import org.apache.rocketmq.client.utils.MessageUtil;
+import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
@@ -132,7 +133,10 @@ final class Producing {
           }
         });
     stage.start(producer);
-    var received = Stage.collect(stage.consumer(stage.name));
+    // On RocketMQ, a new group skips a message that arrives while it looks up its first offset.
+    var consumer = stage.consumer(stage.name);
+    consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+    var received = Stage.collect(consumer);
     producer.sendMessageInTransaction(stage.message("rollback"), LocalTransactionState.ROLLBACK_MESSAGE);
     producer.sendMessageInTransaction(stage.message("commit"), LocalTransactionState.COMMIT_MESSAGE);
     producer.sendMessageInTransaction(stage.message("late rollback"), LocalTransactionState.UNKNOW);
