@@ -27,6 +27,7 @@ import org.apache.rocketmq.remoting.RPCHook;
 public final class MoveLoad {
     private static final int KEYS = 7;
     private static final int MAX_ROUNDS = 10_000;
+    private static final int MAX_QUEUE_POLLS = 1_000;
     private static RPCHook signer;
     private static Path sending;
 
@@ -45,7 +46,10 @@ public final class MoveLoad {
         DefaultMQProducer replier = producer("replier");
         for (String topic : new String[] {"plain", "ordered", "half", "broadcast", "request"}) {
             for (int member = 0; member < 2; member++) {
-                consume(topic, member, replier);
+                DefaultMQPushConsumer consumer = consume(topic, member, replier);
+                if (topic.equals("broadcast")) {
+                    awaitAllQueues(consumer, topic);
+                }
             }
         }
 
@@ -95,7 +99,7 @@ public final class MoveLoad {
         return Integer.parseInt(new String(message.getBody(), StandardCharsets.UTF_8));
     }
 
-    private static void consume(String topic, int member, DefaultMQProducer replier) throws Exception {
+    private static DefaultMQPushConsumer consume(String topic, int member, DefaultMQProducer replier) throws Exception {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(topic, signer, new AllocateMessageQueueAveragely());
         // Its start fails if a JVM that is still loading classes needs over 3 s for the first route.
         consumer.setMqClientApiTimeout(20_000);
@@ -130,6 +134,21 @@ public final class MoveLoad {
             });
         }
         consumer.start();
+        return consumer;
+    }
+
+    /** A new broadcast consumer starts at the end of each queue, so it skips what is sent before it has the queue. */
+    @SuppressWarnings("deprecation")
+    private static void awaitAllQueues(DefaultMQPushConsumer consumer, String topic) throws Exception {
+        var queues = consumer.fetchSubscribeMessageQueues(topic);
+        var held = consumer.getDefaultMQPushConsumerImpl().getRebalanceImpl().getProcessQueueTable().keySet();
+
+        for (int poll = 0; !held.containsAll(queues); poll++) {
+            if (poll == MAX_QUEUE_POLLS) {
+                throw new IllegalStateException("the consumer of " + topic + " has only " + held);
+            }
+            Thread.sleep(100);
+        }
     }
 
     private static void produce(String topic, Sender sender) {
