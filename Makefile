@@ -185,7 +185,7 @@ package: ## package the SDK and its protocol crate, in package/ of the target di
 
 api-baseline: packages ## add the last release of .ci/released to tests/api
 	cd tests/api && python3 -B -m unittest test_generate
-	python3 -B tests/api/generate.py "$$(.ci/released "$(TARGET)/released")/latest/source"
+	python3 -B tests/api/generate.py "$$(.ci/released "$(TARGET)/released" latest)/latest/source"
 
 doc: packages ## API documentation of all crates
 	RUSTDOCFLAGS="-D warnings" .ci/cargo doc --workspace --no-deps

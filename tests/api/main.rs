@@ -1,5 +1,5 @@
-//! Uses every public item of 7ab3c98, d5a7a05, b7540ee and d30c201, so that a break of their API
-//! does not compile.
+//! Uses every public item of 7ab3c98, d5a7a05, b7540ee, d30c201 and bf8fbf9, so that a break of
+//! their API does not compile.
 //!
 //! An error here means that the change breaks programs written against a release: undo the
 //! break, and leave the generated files as they are. See CONTRIBUTING.md.

@@ -69,6 +69,11 @@ async fn a_cluster_of_d30c201_is_upgraded_node_by_node_under_load() {
     upgrade_from("d30c201").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_bf8fbf9_is_upgraded_node_by_node_under_load() {
+    upgrade_from("bf8fbf9").await;
+}
+
 async fn upgrade_from(commit: &str) {
     let released = |path| released(commit, path);
     let cluster = Cluster::of(3).nameservers(2).lay_out().await;
@@ -160,7 +165,7 @@ async fn the_released_sdk_examples_compile_against_this_sdk() {
     fs::write(path("Cargo.toml"), manifest).expect("a manifest");
     fs::copy(repository().join("Cargo.lock"), path("Cargo.lock")).expect("a lock file");
     fs::create_dir(path("examples")).expect("a directory");
-    for commit in ["d1f92c2", "7ab3c98", "d5a7a05", "b7540ee", "d30c201"] {
+    for commit in ["d1f92c2", "7ab3c98", "d5a7a05", "b7540ee", "d30c201", "bf8fbf9"] {
         for file in fs::read_dir(released(commit, "source/client/examples")).expect("examples") {
             let file = file.expect("an example");
             let name = format!("of_{commit}_{}", file.file_name().display());
