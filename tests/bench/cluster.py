@@ -66,6 +66,13 @@ class Cluster:
         shutil.rmtree(self.directory / name)
         self.start_replica(name, command)
 
+    def end_server(self, name: str, signal_number: int) -> None:
+        """Sends the signal, and waits until the server has ended."""
+        process, _ = self._latest[name]
+        self.servers.remove(process.pid)
+        process.send_signal(signal_number)
+        process.wait(START_TIMEOUT_SECONDS)
+
     def stop(self) -> None:
         for process in self._processes:
             process.kill()

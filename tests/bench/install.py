@@ -31,6 +31,24 @@ def go_install(package: str, directory: Path) -> None:
     subprocess.run(["go", "install", package], check=True, env=environment, timeout=TIMEOUT_SECONDS)
 
 
+def go_build(package: str, program: Path) -> None:
+    """Builds a package below tests/clients."""
+    command = ["go", "build", "-C", str(PROJECTS / package), "-o", str(program)]
+    environment = {**os.environ, "CGO_ENABLED": "0"}
+    subprocess.run(command, check=True, env=environment, timeout=TIMEOUT_SECONDS)
+
+
+def python_environment(project: str, directory: Path) -> None:
+    """Installs the project's requirements into a virtual environment."""
+    pip = directory / "bin/pip"
+    if not pip.exists():
+        subprocess.run([sys.executable, "-m", "venv", directory], check=True, timeout=TIMEOUT_SECONDS)
+
+    requirements = PROJECTS / project / "requirements.txt"
+    command = [str(pip), "install", "--quiet", "--disable-pip-version-check", "-r", str(requirements)]
+    subprocess.run(command, check=True, timeout=TIMEOUT_SECONDS)
+
+
 def class_path(project: str, work: Path) -> str:
     """Of a project that was built."""
     out = work / project

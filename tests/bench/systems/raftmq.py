@@ -45,6 +45,37 @@ LARGE_PULLS = "--set=remoting.max_pull_messages=256"
 DURABILITY = "two of three replicas have fsynced their one log"
 
 
+def replica_flags(
+    cluster: Cluster, node: int, broker_name: str, name_server: str, dialled: int = RAFT
+) -> list[str]:
+    flags = {
+        "broker-name": broker_name,
+        "node-id": node + 1,
+        "raft-peers": ",".join(f"{peer + 1}={cluster.address(peer, dialled)}" for peer in REPLICAS),
+        "raft-listen": cluster.address(node, RAFT),
+        "namesrv": name_server,
+        "listen": cluster.address(node),
+        "data-dir": cluster.directory / f"node{node}",
+        "metrics": cluster.address(node, METRICS),
+    }
+    return [f"--{flag}={value}" for flag, value in flags.items()]
+
+
+def start_haproxy(cluster: Cluster, uses: Sequence[int] = (BALANCER,)) -> None:
+    """Runs the shipped file. Each of its sections listens on the ports of `uses`."""
+
+    def bind(node: int) -> str:
+        return ",".join(cluster.address(node, use) for use in uses)
+
+    environment = [f"BIND={bind(NAME_SERVER)}"]
+    for node in REPLICAS:
+        name = f"MQ{node + 1}"
+        environment.append(f"{name}={cluster.address(node)}")
+        environment.append(f"{name}_METRICS_PORT={cluster.port(node, METRICS)}")
+        environment.append(f"BIND_{name}={bind(node)}")
+    cluster.start_server("haproxy", ["env", *environment, "haproxy", "-db", "-f", HAPROXY_FILE])
+
+
 def start_servers(
     cluster: Cluster,
     context: Context,
@@ -57,19 +88,8 @@ def start_servers(
     name_server = cluster.address(NAME_SERVER)
     secured = security.name_server_flags() if security else []
     cluster.start_server("namesrv", [binaries / "namesrv", "--listen", name_server, *secured])
-    peers = ",".join(f"{node + 1}={cluster.address(node, dialled)}" for node in REPLICAS)
     for node in REPLICAS:
-        flags = {
-            "broker-name": "broker-a",
-            "node-id": node + 1,
-            "raft-peers": peers,
-            "raft-listen": cluster.address(node, RAFT),
-            "namesrv": name_server,
-            "listen": cluster.address(node),
-            "data-dir": cluster.directory / f"node{node}",
-            "metrics": cluster.address(node, METRICS),
-        }
-        arguments = [f"--{flag}={value}" for flag, value in flags.items()]
+        arguments = replica_flags(cluster, node, "broker-a", name_server, dialled)
         arguments += [*settings, *own_settings(node)]
         arguments += security.broker_flags() if security else []
         cluster.start_replica(f"node{node}", [binaries / "broker", *arguments])
@@ -198,13 +218,7 @@ def _haproxy(cluster: Cluster, context: Context) -> Contender:
         own_settings=leader_address,
     )
     _count_entries(cluster)
-    environment = [f"BIND={shared}"]
-    for node in REPLICAS:
-        name = f"MQ{node + 1}"
-        environment.append(f"{name}={cluster.address(node)}")
-        environment.append(f"{name}_METRICS_PORT={cluster.port(node, METRICS)}")
-        environment.append(f"BIND_{name}={cluster.address(node, BALANCER)}")
-    cluster.start_server("haproxy", ["env", *environment, "haproxy", "-db", "-f", HAPROXY_FILE])
+    start_haproxy(cluster)
     return connect_securely(cluster, context, *(NAME_SERVER for _ in REPLICAS))
 
 

@@ -3,7 +3,7 @@
 import functools
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import install
@@ -71,9 +71,12 @@ class Launcher:
     """Starts the JVMs of one cluster."""
 
     cluster: Cluster
-    context: Context
+    # The directory into which RocketMQ was installed.
+    work: Path
     # Every JVM gets these system properties.
     properties: Sequence[str]
+    # Every server gets these settings.
+    timeouts: Mapping[str, object] = field(default_factory=lambda: TIMEOUTS)
 
     def start_name_server(self) -> None:
         file = self._file("namesrv", _name_server(self.cluster))
@@ -94,7 +97,7 @@ class Launcher:
         self, name: str, main: str, arguments: Sequence[object], flags: Sequence[str] = SERVER_JVM
     ) -> list[object]:
         home = f"ROCKETMQ_HOME={self.cluster.directory}"
-        java = self.cluster.java(name, install.class_path("rocketmq", self.context.work))
+        java = self.cluster.java(name, install.class_path("rocketmq", self.work))
         main_class = f"org.apache.rocketmq.{main}"
         return ["env", home, *java, *self.properties, *flags, main_class, *arguments]
 
@@ -102,7 +105,7 @@ class Launcher:
         return self._file(f"node{node}", {**_broker(self.cluster, node), **settings})
 
     def _file(self, name: str, settings: Mapping[str, object]) -> Path:
-        all_settings = {"bindAddress": HOST, **TIMEOUTS, **settings}
+        all_settings = {"bindAddress": HOST, **self.timeouts, **settings}
         return self.cluster.properties(f"{name}.conf", all_settings)
 
 
@@ -116,7 +119,7 @@ def tls_properties(files: SecurityFiles) -> list[str]:
 
 
 def _start(client: Remoting, cluster: Cluster, context: Context) -> Contender:
-    launcher = Launcher(cluster, context, [client.encoding_flag])
+    launcher = Launcher(cluster, context.work, [client.encoding_flag])
     launcher.start_name_server()
     launcher.start_brokers({})
     return client.connect(cluster, context)
@@ -124,7 +127,7 @@ def _start(client: Remoting, cluster: Cluster, context: Context) -> Contender:
 
 def _start_secure(cluster: Cluster, context: Context) -> Contender:
     files = SecurityFiles.create(cluster, context.binaries)
-    launcher = Launcher(cluster, context, [CLASSIC.encoding_flag, *tls_properties(files)])
+    launcher = Launcher(cluster, context.work, [CLASSIC.encoding_flag, *tls_properties(files)])
     launcher.start_name_server()
     launcher.start_brokers(ACL)
     return connect_securely(cluster, context, *(NAME_SERVER for _ in REPLICAS))

@@ -28,7 +28,7 @@ PROXY_ACL = {
 
 def _local_mode(cluster: Cluster, context: Context) -> Contender:
     files = SecurityFiles.create(cluster, context.binaries)
-    launcher = rocketmq.Launcher(cluster, context, rocketmq.tls_properties(files))
+    launcher = rocketmq.Launcher(cluster, context.work, rocketmq.tls_properties(files))
     launcher.start_name_server()
 
     # The first broker becomes the master, and only the master's proxy takes sends.
@@ -45,7 +45,7 @@ def _local_mode(cluster: Cluster, context: Context) -> Contender:
 
 def _cluster_mode(cluster: Cluster, context: Context) -> Contender:
     files = SecurityFiles.create(cluster, context.binaries)
-    launcher = rocketmq.Launcher(cluster, context, rocketmq.tls_properties(files))
+    launcher = rocketmq.Launcher(cluster, context.work, rocketmq.tls_properties(files))
     launcher.start_name_server()
 
     # The brokers only store the users, so that no request pays for two checks.
