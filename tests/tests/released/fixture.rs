@@ -15,7 +15,7 @@ use tests::{Cluster, eventually};
 use crate::check::level_5::auth_arguments;
 use crate::check::{Expected, ack, backups, bucket_url, copy_directory, plan, receive};
 use crate::steps::{LATEST, admin, message, released, send, wait_for};
-use crate::{check, level_5, level_6, level_7, level_8, level_9};
+use crate::{check, level_5, level_6, level_7, level_8, level_9, level_10};
 
 const LISTINGS: [&str; 14] = [
     "exportMetadata",
@@ -44,12 +44,14 @@ pub(crate) async fn write(fixture: &Path) {
     node.process().set_program(released(LATEST, "bin/broker"));
     let mut arguments = auth_arguments(&cluster, "audit");
     arguments.extend(["--set".into(), "backup.snapshot_interval=1s".into()]);
+    arguments.extend(level_10::arguments_before_restore());
     node.process().set_extra(arguments);
     node.start();
     cluster.leader().await;
     let mut expected = Expected::default();
     let mut of_level_7 = check::level_7::Expected::default();
     expected.level_8 = Some(level_8::before_restore(&cluster, &tier).await);
+    level_10::before_restore(&cluster).await;
     level_7::partial_restore(&cluster, &bucket, &mut of_level_7).await;
     level_8::after_restore(&cluster).await;
     cluster.topic("orders", 1).await;
@@ -90,13 +92,21 @@ pub(crate) async fn write(fixture: &Path) {
     level_7::write(&cluster).await;
     level_8::write(&cluster).await;
     expected.level_9 = Some(level_9::write(&cluster, &tier).await);
+    expected.level_10 = Some(level_10::write(&cluster).await);
     // These two come last, because a queue lock and a renewed delivery last only a minute.
     expected.level_5 = Some(level_5::write(&cluster).await);
     of_level_7.renewed_handle = level_7::confirmed_delivery(&cluster).await;
     expected.level_7 = Some(of_level_7);
-    let listings = LISTINGS.into_iter().chain(level_5::LISTINGS).chain(level_6::LISTINGS);
-    for line in listings.chain(level_7::LISTINGS).chain(level_8::LISTINGS).chain(level_9::LISTINGS)
-    {
+    let listings: [&[&str]; 7] = [
+        &LISTINGS,
+        &level_5::LISTINGS,
+        &level_6::LISTINGS,
+        &level_7::LISTINGS,
+        &level_8::LISTINGS,
+        &level_9::LISTINGS,
+        &level_10::LISTINGS,
+    ];
+    for line in listings.concat() {
         expected.listings.insert(line.into(), admin(&cluster, line).await);
     }
     let now = wall_now().0;
@@ -119,6 +129,7 @@ pub(crate) async fn write(fixture: &Path) {
     node.stop().await;
     level_5::assert_has_key_summary(&cluster);
     level_9::assert_has_records(&cluster, &level_9::RECORDS);
+    level_9::assert_has_records(&cluster, &level_10::RECORDS);
     node.start();
     cluster.finish().await;
 }

@@ -4,6 +4,7 @@
 #[path = "../cluster/fixture/check.rs"]
 mod check;
 mod fixture;
+mod level_10;
 mod level_5;
 mod level_6;
 mod level_7;

@@ -1,5 +1,6 @@
-//! Has the release write the state of feature level 9 that needs a cluster of its own: a failover
-//! of broker-a, a rebuild of broker-b from its objects, and a topic that moves between them.
+//! Has the release write the state that needs a cluster of its own: a failover of broker-a, a
+//! rebuild of broker-b from its objects, a topic that moves between them, and changes that broker-b
+//! misses.
 
 use std::fs;
 use std::path::Path;
@@ -12,12 +13,16 @@ use tests::{Cluster, eventually};
 
 use crate::check::copy_directory;
 use crate::check::level_9::{assert_held, receive_all};
-use crate::check::two_groups::{DIRECTORY, Expected, STANDBY_ID, await_routes, plan, tier_url};
+use crate::check::level_10::RETURNERS;
+use crate::check::two_groups::{
+    Activity, DIRECTORY, Expected, STANDBY_ID, await_routes, plan, tier_url,
+};
 use crate::level_9::{assert_has_records, record_send};
-use crate::steps::{LATEST, admin, message, released, send, try_admin_at};
+use crate::steps::{LATEST, admin, classic_commit, message, released, send, try_admin_at};
 
-/// The prefix of the record with a topic's settings in other broker groups.
-const OTHER_HOSTS: u8 = 0x4f;
+/// The prefixes in `docs/protocol/keys.md` of a resumed history, a topic's settings in other broker
+/// groups, and a missed deletion.
+const RECORDS: [u8; 3] = [0x2d, 0x4f, 0x56];
 
 pub(crate) async fn write(fixture: &Path) {
     let directory = fixture.join(DIRECTORY);
@@ -27,9 +32,15 @@ pub(crate) async fn write(fixture: &Path) {
     cluster.nodes[0].process().set_program(released(LATEST, "bin/broker"));
     cluster.heal();
 
+    commit_before_failover(&cluster).await;
     fail_over(&mut cluster).await;
+    until_output(&cluster, "resumeRegion --yes", "broker-a").await;
     add_rebuilt_group(&mut cluster, &directory).await;
-    let expected = move_topic(&cluster).await;
+    let mut expected = move_topic(&cluster).await;
+    miss_changes(&cluster).await;
+
+    expected.level_10 = Some(Activity::of(&cluster).await);
+    expected.written_at_ms = wall_now().0;
     let json = serde_json::to_vec(&expected).expect("JSON");
     fs::write(directory.join("expected.json"), json).expect("expected.json");
 
@@ -39,7 +50,7 @@ pub(crate) async fn write(fixture: &Path) {
         group.kill();
         copy_directory(group.nodes[0].directory(), &directory.join(&group.name));
     }
-    assert_has_records(&cluster, &[OTHER_HOSTS]);
+    assert_has_records(&cluster, &RECORDS);
     cluster.no_panics();
 }
 
@@ -50,6 +61,15 @@ async fn until_output(cluster: &Cluster, line: &str, text: &str) {
         if output.contains(text) { Ok(()) } else { Err(output) }
     })
     .await;
+}
+
+/// Commits an offset that is below the forks of the failover and of its resumption.
+async fn commit_before_failover(cluster: &Cluster) {
+    cluster.topic("resumed", 1).await;
+    for body in ["resumed-0", "resumed-1"] {
+        send(cluster, message("resumed", MessageType::Normal, body)).await;
+    }
+    classic_commit(cluster, RETURNERS, "resumed", 1).await;
 }
 
 /// Replaces the only replica of broker-a with its standby.
@@ -124,8 +144,23 @@ async fn move_topic(cluster: &Cluster) -> Expected {
 
     Expected {
         metadata: admin(cluster, "exportMetadata").await,
-        written_at_ms: wall_now().0,
+        written_at_ms: 0,
         before_move,
         held_handle: held.handle,
+        level_10: None,
+    }
+}
+
+/// Lifts a quota and deletes a topic while broker-b is down. Only broker-a had the topic, so the
+/// metadata is the same whether or not broker-b follows that deletion.
+async fn miss_changes(cluster: &Cluster) {
+    until_output(cluster, "updateQuota -g ledger --messages 1000", "ledger").await;
+    until_output(cluster, "updateTopic -t missed -b broker-a -w 1", "missed").await;
+    cluster.groups[1].kill();
+
+    let nameserver = cluster.nameservers[0].address;
+    for line in ["updateQuota -g ledger --messages 0", "deleteTopic -t missed --yes"] {
+        let output = try_admin_at(cluster, nameserver, line).await.expect_err("broker-b is down");
+        assert!(output.contains("broker-b"), "{line}: {output}");
     }
 }
