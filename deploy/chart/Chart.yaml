@@ -1,7 +1,7 @@
 apiVersion: v2
 name: raftmq
 description: A RocketMQ-compatible broker cluster, replicated with Raft
-version: 0.1.4
-appVersion: "0.1.4"
+version: 0.1.5
+appVersion: "0.1.5"
 # For StatefulSet ordinals that start at 1.
 kubeVersion: ">=1.27.0-0"
