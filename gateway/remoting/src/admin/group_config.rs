@@ -99,16 +99,11 @@ impl SubscriptionGroupConfig {
                 "retryQueueNums={retry_queues} is not supported: a retry topic has one queue on each broker"
             )));
         }
-        // Tools send `false` also if their user has not named it.
-        if before.fifo() && self.consume_message_orderly == Some(false) {
-            return Err(Rejection::invalid(format!(
-                "consumer group {group} is ordered. Keep that with -o true (consumeMessageOrderly), or end it with RaftMQ's mqadmin updateSubGroup -o false"
-            )));
-        }
 
         let mut change = GroupSpec::default();
         change.group = group;
-        change.fifo = Some(self.consume_message_orderly.unwrap_or(before.fifo()));
+        // Tools send `false` also if their user has not named it.
+        change.fifo = Some(self.consume_message_orderly == Some(true) || before.fifo());
         change.max_attempts = Some(retries + 1);
         change.backoff =
             Some(self.group_retry_policy.map_or(Ok(Default::default()), RetryPolicy::backoff)?);

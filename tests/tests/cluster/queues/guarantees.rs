@@ -39,12 +39,11 @@ async fn apaches_tools_keep_a_consumer_group_ordered() {
     let mut connection = Client::of(&cluster, A, "ledger").await.connection;
 
     let of_version_5 = json!({ "groupName": "ledger", "consumeMessageOrderly": false });
-    let refused = connection.call(Frame::new(200).with_body(of_version_5.to_string())).await;
-    assert!(refused.code != 0 && refused.remark.contains("-o true"), "{}", refused.remark);
-
     let of_version_4 = json!({ "groupName": "ledger" });
-    connection.ok(Frame::new(200).with_body(of_version_4.to_string())).await;
-    assert_prints(&cluster, "exportSpec", &["ordered: true"]).await;
+    for config in [of_version_5, of_version_4] {
+        connection.ok(Frame::new(200).with_body(config.to_string())).await;
+        assert_prints(&cluster, "exportSpec", &["ordered: true"]).await;
+    }
     cluster.finish().await;
 }
 
