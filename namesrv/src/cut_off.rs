@@ -1,4 +1,4 @@
-//! Sends clients to other NameServers while this one reaches no leader.
+//! Sends clients to the NameServers of the other region while this one reaches no leader.
 //!
 //! It stays ready meanwhile: a Service that withdrew it would also keep out the operator who must
 //! promote the standbys.
@@ -42,8 +42,10 @@ pub(crate) async fn run(state: Arc<State>, gateway: Gateway<NoLocal, Arc<SharedD
         }
         known_leaders = leaders;
 
+        // Some clients take minutes to open their Telemetry stream again. That is a fair price only
+        // if another region may serve them.
         let is_cut_off = now - last_contact >= DIVERT_AFTER
-            && state.read(|registry| registry.may_be_cut_off(now));
+            && state.read(|registry| registry.has_two_regions(""));
         divert_clients(&gateway, is_cut_off);
         if is_cut_off && !was_cut_off {
             warn!(

@@ -355,11 +355,9 @@ fn a_fetched_report_counts_only_while_no_replica_reports_and_never_goes_back() {
     let now = Instant::now();
     accepted(&mut registry, now, &with_topics(report(1, 5, 1), 1, &["orders"]));
     assert!(!registry.record_fetched(now, &report(2, 6, 2)));
-    assert!(!registry.may_be_cut_off(now));
 
     let later = now + DEAD_AFTER;
     registry.expire(later);
-    assert!(registry.may_be_cut_off(later));
     assert!(!registry.record_fetched(later, &report(2, 4, 2)));
     let other_history = RegisterRequest { group_id: "h".into(), ..report(2, 6, 2) };
     assert!(!registry.record_fetched(later, &other_history));

@@ -167,13 +167,6 @@ impl Registry {
         let mut groups = self.groups.values().filter(|group| group.other_region.is_some());
         groups.any(|group| cluster.is_empty() || group.cluster == cluster)
     }
-
-    /// Whether another NameServer may reach a leader while this one does not. In a single region,
-    /// the brokers that report here tell all NameServers the same.
-    pub(crate) fn may_be_cut_off(&self, now: Instant) -> bool {
-        let mut nodes = self.groups.values().flat_map(|group| group.nodes.values());
-        self.has_two_regions("") || !nodes.any(|node| node.reports_here(now))
-    }
 }
 
 impl Group {

@@ -189,6 +189,11 @@ impl Group {
         self.unreachable.values().cloned().collect::<Vec<_>>().join("; ")
     }
 
+    /// Whether standbys are registered here, and none responds.
+    pub(super) fn are_standbys_down(&self) -> bool {
+        self.replicas.is_empty() && !self.unreachable.is_empty()
+    }
+
     pub(super) fn is_active_member(&self, node_id: u64) -> bool {
         self.active.members.iter().any(|member| member.node_id == node_id)
     }

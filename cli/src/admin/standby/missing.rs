@@ -9,29 +9,38 @@ use super::groups::{Group, Selection, registry};
 use crate::admin::session::Session;
 use crate::failure::Failure;
 
-/// Refuses if a selected broker group has no replica in the NameServer's region, and warns of such
-/// broker groups that are not selected.
+/// The selected broker groups that have no replica in the NameServer's region, each with a sentence
+/// that says so. It warns of such broker groups that are not selected.
+pub(super) async fn selected(
+    session: &Session,
+    selection: &Selection,
+) -> Result<BTreeMap<String, String>> {
+    let mut causes = BTreeMap::new();
+    for name in without_replica(session).await? {
+        let cause = describe(session, &name);
+        if selection.includes(&name) {
+            causes.insert(name, cause);
+        } else {
+            crate::terminal::warn(&format!("{cause}, and is left behind"));
+        }
+    }
+    Ok(causes)
+}
+
+/// Refuses if [`selected`] finds any.
 pub(super) async fn check(
     session: &Session,
     selection: &Selection,
     groups: &[Group],
 ) -> Result<()> {
-    let missing = without_replica(session).await?;
-
-    let mut causes = Vec::new();
-    for name in &missing {
-        if selection.includes(name) {
-            causes.push(describe(session, name));
-        } else {
-            crate::terminal::warn(&format!("{}, and is left behind", describe(session, name)));
-        }
-    }
-    if causes.is_empty() {
+    let missing = selected(session, selection).await?;
+    if missing.is_empty() {
         return Ok(());
     }
 
+    let causes = Vec::from_iter(missing.values().map(String::as_str));
     let mut text = format!("nothing was changed. {}. Start or add its standbys", causes.join(". "));
-    let others = groups.iter().filter(|group| !missing.contains(&group.name));
+    let others = groups.iter().filter(|group| !missing.contains_key(&group.name));
     let others: Vec<&str> = others.map(|group| group.name.as_str()).collect();
     if !others.is_empty() {
         text += &format!(", or let the others go ahead alone with -b {}", others.join(","));

@@ -1,6 +1,8 @@
 //! promoteStandby.
 
-use anyhow::Result;
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
 use clap::Args;
 use futures::future::join_all;
 use proto::standby_rpc::{GetStatusRequest, GetStatusResponse};
@@ -42,13 +44,54 @@ struct Plan<'a> {
 impl Promote {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let groups = self.selection.groups(session).await?;
-        super::missing::check(session, &self.selection, &groups).await?;
-        let plans =
-            all_or_none(join_all(groups.iter().map(|group| self.check(session, group))).await)?;
-        let plans: Vec<Plan<'_>> = plans.into_iter().flatten().collect();
+        let mut left_behind = super::missing::selected(session, &self.selection).await?;
+
+        // A broker group without a standby cannot be saved, which must not keep the others down.
+        let mut checked = Vec::new();
+        let mut checks = Vec::new();
+        let candidates = groups.iter().filter(|group| !left_behind.contains_key(&group.name));
+        let checking = candidates.map(async |group| (group, self.check(session, group).await));
+        for (group, check) in join_all(checking).await {
+            match check {
+                Err(Failure::NotDone(cause)) if group.are_standbys_down() => {
+                    left_behind.insert(group.name.clone(), cause);
+                }
+                check => {
+                    checked.push(group);
+                    checks.push(check);
+                }
+            }
+        }
+        if checks.is_empty() {
+            bail!(Failure::NotDone(format!("nothing was changed. {}", causes(&left_behind))));
+        }
+
+        let plans = all_or_none(checks)?.into_iter().flatten().collect();
+        self.promote(session, &checked, plans, &left_behind).await
+    }
+
+    /// `left_behind` has the cause for each broker group that cannot be promoted.
+    async fn promote(
+        &self,
+        session: &Session,
+        groups: &[&Group],
+        plans: Vec<Plan<'_>>,
+        left_behind: &BTreeMap<String, String>,
+    ) -> Result<Report> {
+        let names = Vec::from_iter(left_behind.keys().map(String::as_str));
+        let incomplete = (!names.is_empty())
+            .then(|| format!("{} cannot be promoted: {}", names.join(", "), causes(left_behind)));
+        let finish = |report: Report, failures: &[&str]| {
+            let failures = Vec::from_iter(failures.iter().copied().chain(incomplete.as_deref()));
+            Ok(with_failures(report.field("left_behind", json!(names)), &failures))
+        };
+
         let mut preview = Report::new(to_json(&plans, &[], &[]));
         if !plans.is_empty() {
             preview = describe(preview, &plans);
+        }
+        for name in &names {
+            preview = preview.line(format!("{name} has no standby, and is left behind"));
         }
         for group in
             groups.iter().filter(|group| plans.iter().all(|plan| plan.group.name != group.name))
@@ -62,11 +105,16 @@ impl Promote {
             );
         }
         if plans.is_empty() {
-            return Ok(preview);
+            return finish(preview, &[]);
         }
         if self.dry_run {
-            return Ok(preview.line("The checks have passed. Nothing was promoted."));
+            let subject = if names.is_empty() { "The checks" } else { "The checks of the others" };
+            return finish(
+                preview.line(format!("{subject} have passed. Nothing was promoted.")),
+                &[],
+            );
         }
+
         if !self.confirmation.is_given() {
             crate::terminal::show(&preview.text());
         }
@@ -94,7 +142,7 @@ impl Promote {
         report = tier.into_iter().fold(report, Report::line);
         let failures: Vec<&str> =
             leaders.iter().filter_map(|leader| leader.as_ref().err()).map(text_of).collect();
-        Ok(with_failures(report, &failures))
+        finish(report, &failures)
     }
 
     /// `None` if the broker group is active in this region.
@@ -123,6 +171,10 @@ impl Promote {
     fn takeover(&self, dry_run: bool) -> Takeover {
         Takeover { resumes: false, force: self.force, dry_run }
     }
+}
+
+fn causes(left_behind: &BTreeMap<String, String>) -> String {
+    Vec::from_iter(left_behind.values().map(String::as_str)).join(". ")
 }
 
 fn describe(report: Report, plans: &[Plan<'_>]) -> Report {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use proto::remoting::Frame;
 use tests::classic::Connection;
-use tests::cluster::CATCH_UP;
+use tests::cluster::{CATCH_UP, DRAIN};
 use tests::{Cluster, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -79,6 +79,31 @@ async fn a_nameserver_without_a_leader_lets_its_clients_go_and_finds_the_promote
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_nameserver_of_a_single_region_keeps_its_clients_while_all_brokers_are_down() {
+    let cluster = Cluster::of(1).start().await;
+    let nameserver = &cluster.nameservers[0];
+    cluster.topic(TOPIC, 1).await;
+    let mut classic = Connection::open(nameserver.address).await;
+    classic.call(route_request(TOPIC)).await;
+
+    // The registration outlasts the time after which a NameServer of two regions gives up.
+    cluster.nodes[0].pause();
+    eventually("the broker's registration expires", DRAIN, async || {
+        match nameserver.metric("raftmq_namesrv_nodes").await {
+            Ok(0.0) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+
+    let response = classic.try_call(route_request(TOPIC)).await.expect("an open connection");
+    assert!(!response.remark.contains("reaches no leader"), "{}", response.remark);
+    assert!(!nameserver.process().log().contains("no leader is in reach"));
+    cluster.nodes[0].resume();
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_broker_group_without_a_standby_is_routed_and_named() {
     let mut regions = Regions::start(Cluster::of(1), 1, &[]).await;
     let first = regions.at_first();
@@ -116,9 +141,11 @@ async fn a_broker_group_without_a_standby_is_routed_and_named() {
     until_routed(second, TOPIC, &[voter, added]).await;
 
     regions.kill_first();
-    regions.expect(second, "promoteStandby --yes", 3, "with -b broker-a").await;
-    regions.expect(second, "promoteStandby --yes -b broker-a", 0, "is promoted").await;
+    regions.expect(second, "promoteStandby --yes -b broker-b", 3, "nothing was changed").await;
+    regions.expect(second, "promoteStandby --yes", 3, "broker-a is promoted").await;
     assert_eq!(regions.producer(second).send(10, 5).await, 10);
+    regions.expect(second, "promoteStandby --yes", 3, "broker-b cannot be promoted").await;
+    regions.expect(second, "promoteStandby --yes -b broker-a", 0, "already active").await;
     assert_eq!(regions.nameserver.metric("raftmq_namesrv_group_missing").await.unwrap(), 1.0);
     regions.finish().await;
 }
