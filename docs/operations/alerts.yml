@@ -182,6 +182,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumer_group }}: messages of {{ $labels.topic }} wait because its members have had different filters for an hour: see mqadmin consumerProgress"
+      - alert: RolloutBlocksOrder
+        expr: max by (cluster, consumer_group, topic) (raftmq_rollout_blocked_seconds) > 120
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumer_group }}: ordered consumers of {{ $labels.topic }} have been waiting {{ $value | humanizeDuration }} for a member with another filter: see mqadmin consumerProgress"
       - alert: TierUploadLag
         expr: max by (cluster, node_id) (raftmq_tier_upload_lag_seconds) > 300
         for: 5m

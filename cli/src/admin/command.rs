@@ -11,7 +11,7 @@ use super::{
     command_line::completion,
     consumers::{
         clone_offsets, connections, consumer_group, consumer_status, dead_letters, handovers,
-        in_flight, offsets,
+        in_flight, offsets, rollouts,
     },
     local_cluster,
     messages::{
@@ -257,6 +257,8 @@ pub(crate) enum Command {
     HandoverStatus(handovers::Status),
     /// Lets a consumer group get the messages that a hand-over holds back, out of order.
     ReleaseHandover(handovers::Release),
+    /// Lets an ordered consumer group skip the messages that wait for a member with another filter.
+    ReleaseRollout(rollouts::Release),
     /// Shows the standbys in the second region, and what a failover to them would lose now.
     StandbyStatus(standby::status::Status),
     /// Fails over to the standbys of this NameServer's region. Loses what they lack.

@@ -146,6 +146,7 @@ impl Command {
             Self::ReassignTopic(command) => Box::pin(command.run(session)).await,
             Self::HandoverStatus(command) => Box::pin(command.run(session)).await,
             Self::ReleaseHandover(command) => Box::pin(command.run(session)).await,
+            Self::ReleaseRollout(command) => Box::pin(command.run(session)).await,
             Self::StandbyStatus(command) => Box::pin(command.run(session)).await,
             Self::PromoteStandby(command) => Box::pin(command.run(session)).await,
             Self::ResumeRegion(command) => Box::pin(command.run(session)).await,

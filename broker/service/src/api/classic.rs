@@ -22,7 +22,7 @@ use crate::machine::{CommitOffset, QueueLocks, Verdict};
 use crate::monitoring::{REMOTING, Rpc};
 use crate::operations::offsets::Doubt;
 use crate::operations::{Broker, MessageQuery, Query, pulling_time};
-use crate::replica::Error;
+use crate::replica::{Error, SubscriptionKey};
 
 #[tonic::async_trait]
 impl Operations for BrokerAdapter {
@@ -143,7 +143,7 @@ async fn run(
                 .await?;
         }
         Operation::QueryOffset(query) => {
-            let group = query.group.parse()?;
+            let group: ConsumerGroup = query.group.parse()?;
             let queue = physical(query.queue.as_ref())?;
             match Box::pin(broker.dead_letters.move_to_retry_topic(&group, &queue, deadline)).await
             {
@@ -151,6 +151,10 @@ async fn run(
                 Ok(()) | Err(Error::Rejected(_)) => {}
                 Err(error) => return Err(error),
             }
+            // A member asks for its offset before its first pull, which a follower may serve.
+            let key = SubscriptionKey { group: group.clone(), topic: queue.topic.clone() };
+            Box::pin(broker.handover.adopt_rollout(&key, queue.id, deadline)).await?;
+
             let offset = broker
                 .offsets
                 .classic_offset(&group, &queue, query.zero_if_young, deadline)

@@ -63,6 +63,8 @@ pub struct TypeStats {
     pub(crate) priority_lags: BTreeMap<(ConsumerGroup, Topic, u32), u64>,
     /// Messages that wait for the end of a rollout.
     pub(crate) rollouts: BTreeMap<(ConsumerGroup, Topic), u64>,
+    /// The seconds for which an ordered consumer group has been waiting at one message of a rollout.
+    pub(crate) blocked_rollouts: BTreeMap<(ConsumerGroup, Topic), u64>,
     /// By parent topic.
     pub(crate) lite_topics: BTreeMap<Topic, u64>,
     pub(crate) classic: ClassicCounts,
@@ -77,14 +79,17 @@ impl TypeStats {
         let rows = self.omitted.iter().map(|(kind, count)| ([("kind", *kind)], *count as u64));
         gauge(&mut registry, "metrics_omitted", "Entries that a limit left out of a scrape", rows);
 
-        let rows = self.rollouts.iter().map(|((group, topic), waiting)| {
-            (
-                OfSubscription { consumer_group: Name(group.clone()), topic: Name(topic.clone()) },
-                *waiting,
-            )
-        });
+        let row = |((group, topic), value): (&(ConsumerGroup, Topic), &u64)| {
+            let labels =
+                OfSubscription { consumer_group: Name(group.clone()), topic: Name(topic.clone()) };
+            (labels, *value)
+        };
         let help = "Messages that wait until the members of a consumer group have the same filter";
-        gauge(&mut registry, "rollout_waiting_messages", help, rows);
+        gauge(&mut registry, "rollout_waiting_messages", help, self.rollouts.iter().map(row));
+
+        let help = "Time for which an ordered consumer group has been waiting for another filter";
+        let rows = self.blocked_rollouts.iter().map(row);
+        gauge(&mut registry, "rollout_blocked_seconds", help, rows);
         registry
     }
 }

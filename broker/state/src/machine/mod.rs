@@ -74,7 +74,7 @@ pub use placement::commands::{
     RecordPurge, Sends,
 };
 pub use placement::repeats::KeyLookup;
-pub use pop::commands::{Pick, Pop, Redelivery};
+pub use pop::commands::{OffsetsByQueue, Pick, Pop, PopInRollout, Redelivery};
 pub use pop::fifo_commands::{FifoFresh, FifoPick, FifoRedelivery, PopFifo};
 pub use queues::commands::{Append, AppendManyKeys, NewMessage};
 pub use queues::entries::{MessageRef, QueueEntry};

@@ -122,6 +122,7 @@ pub(crate) const PAGES: &[Page] = &[
     mutating("reassignTopic", "reassignTopic -t orders -b broker-b --yes"),
     read_only("handoverStatus", "handoverStatus -t orders"),
     mutating("releaseHandover", "releaseHandover -t orders -g billing --yes"),
+    mutating("releaseRollout", "releaseRollout -t orders -g billing --yes"),
     read_only("standbyStatus", "standbyStatus"),
     mutating("promoteStandby", "promoteStandby --yes"),
     mutating("resumeRegion", "resumeRegion --yes"),

@@ -17,9 +17,10 @@ use crate::{
 
 pub(crate) const CLUSTER: &str = "clusterName";
 /// Commands that span clusters and have no flag for one in RocketMQ.
-const SCOPED: [&str; 13] = [
+const SCOPED: [&str; 14] = [
     "handoverStatus",
     "releaseHandover",
+    "releaseRollout",
     "exportMessages",
     "importMessages",
     "resendMessage",

@@ -95,7 +95,7 @@ impl Release {
 }
 
 /// The report on the brokers that responded is printed before the error of the others.
-fn with_error(report: Report, error: Option<Error>) -> Result<Report> {
+pub(super) fn with_error(report: Report, error: Option<Error>) -> Result<Report> {
     match error {
         None => Ok(report),
         Some(error) if error.fate() == Fate::Rejected => bail!(Failure::Rejected(error.message)),

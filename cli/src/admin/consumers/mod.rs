@@ -12,4 +12,4 @@ mod held_back;
 pub(super) mod in_flight;
 pub(super) mod offsets;
 mod reset_effect;
-mod rollouts;
+pub(super) mod rollouts;

@@ -105,6 +105,7 @@ calls! { Idempotent:
     admin::PutGroupRequest => admin::PutGroupResponse,
     admin::PutGroupOptionsRequest => admin::PutGroupOptionsResponse,
     admin::ReleaseHandoverRequest => admin::ReleaseHandoverResponse,
+    admin::ReleaseRolloutRequest => admin::ReleaseRolloutResponse,
     admin::ResolveTransactionRequest => admin::ResolveTransactionResponse,
     admin::SkipTierObjectRequest => admin::SkipTierObjectResponse,
     admin::UpdateTopicRequest => admin::UpdateTopicResponse,

@@ -45,6 +45,7 @@ mod queues;
 mod replicas;
 #[cfg(test)]
 mod rights_test;
+mod rollouts;
 mod rpcs;
 mod service;
 mod settings;

@@ -216,6 +216,13 @@ declare! {
         audit: |r| Change::group("ReleaseHandover", Subject::Task, &r.group),
         route: custom(Fanout::release),
     }
+    ReleaseRollout {
+        permissions: |r| {
+            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
+        },
+        audit: |r| Change::group("ReleaseRollout", Subject::Task, &r.group),
+        route: custom(Fanout::release_rollout),
+    }
     RedriveDeadLetters {
         permissions: |r| permissions::redrive(r),
         audit: |r| {

@@ -421,6 +421,7 @@ impl Tour {
         self.step(&format!("reassignTopic -t ledger -b {name} --routeRefresh 0 --yes")).await;
         self.step("handoverStatus -t ledger").await;
         self.step("releaseHandover -t ledger -g billing --yes").await;
+        self.step("releaseRollout -t ledger -g billing --yes").await;
         self.unrecorded("deleteTopic -t ledger --yes").await;
         self.step(&format!("retireBroker -b {name} --wait 60 --yes")).await;
         self.step("moveTopic status --all").await;

@@ -1,6 +1,8 @@
 //! Calls that name a consumer group of the caller, and another tenant's topic.
 
-use proto::admin::{GroupProgressRequest, ListHandoversRequest, ReleaseHandoverRequest};
+use proto::admin::{
+    GroupProgressRequest, ListHandoversRequest, ReleaseHandoverRequest, ReleaseRolloutRequest,
+};
 use proto::remoting::Frame;
 use serde_json::json;
 use tests::Cluster;
@@ -44,11 +46,15 @@ async fn a_right_on_the_consumer_group_does_not_reach_a_foreign_topic() {
         let mut release = ReleaseHandoverRequest::default();
         release.group = "billing".into();
         release.topic = topic.into();
+        let mut release_rollout = ReleaseRolloutRequest::default();
+        release_rollout.group = "billing".into();
+        release_rollout.topic = topic.into();
 
         let failures = [
             admin.group_progress(progress).await.err(),
             admin.list_handovers(list).await.err(),
             admin.release_handover(release).await.err(),
+            admin.release_rollout(release_rollout).await.err(),
         ];
         for failure in failures {
             let text = failure.map(|status| status.message().to_owned()).unwrap_or_default();

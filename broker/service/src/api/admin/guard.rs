@@ -86,8 +86,9 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 24] = [
+    const GUARDED: [&str; 25] = [
         "/raftmq.admin.v1.Admin/ReleaseHandover",
+        "/raftmq.admin.v1.Admin/ReleaseRollout",
         "/raftmq.admin.v1.Admin/SkipTierObject",
         "/raftmq.admin.v1.Admin/AdoptTierObjects",
         "/raftmq.admin.v1.Admin/ResendDeadLetters",

@@ -30,13 +30,14 @@ use proto::admin::{
     QueryMessagesResponse, QueryTracesRequest, QueryTracesResponse, RaftStatusRequest,
     RaftStatusResponse, ReadPendingRequest, ReadPendingResponse, RedriveDeadLettersRequest,
     RedriveDeadLettersResponse, ReleaseHandoverRequest, ReleaseHandoverResponse,
-    ResendDeadLettersRequest, ResendDeadLettersResponse, ResendMessageRequest,
-    ResendMessageResponse, ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
-    ResolveTransactionResponse, ScanMessagesRequest, ScanMessagesResponse, SearchTierRequest,
-    SearchTierResponse, SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest,
-    TierStatusResponse, TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest,
-    TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest,
-    UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse,
+    ReleaseRolloutRequest, ReleaseRolloutResponse, ResendDeadLettersRequest,
+    ResendDeadLettersResponse, ResendMessageRequest, ResendMessageResponse, ResetOffsetsRequest,
+    ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
+    ScanMessagesRequest, ScanMessagesResponse, SearchTierRequest, SearchTierResponse,
+    SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest, TierStatusResponse,
+    TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
+    TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
+    VerifyTierRequest, VerifyTierResponse,
 };
 use proto::{ConsumerGroup, Topic};
 use raft::NodeId;
@@ -46,7 +47,7 @@ use super::local::{LocalAdmin, deadline, to_wire_error};
 use super::respond::respond;
 use super::topics::{describe, placement_to, spec_of, topic_info};
 use super::{changes, connections, lite, membership, monitoring, node, queues, stats};
-use super::{groups, handovers, messages, queries, specs, subscriptions, tier, traces};
+use super::{groups, handovers, messages, queries, rollouts, specs, subscriptions, tier, traces};
 use crate::machine::{self, SettingKey};
 use crate::monitoring::Rpc;
 
@@ -135,6 +136,15 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let released = handovers::release(&self.broker, request.into_inner()).await;
         respond!(ReleaseHandoverResponse, released)
+    }
+
+    async fn release_rollout(
+        &self,
+        request: Request<ReleaseRolloutRequest>,
+    ) -> Result<Response<ReleaseRolloutResponse>, Status> {
+        self.leading()?;
+        let released = rollouts::release(&self.broker, request.into_inner()).await;
+        respond!(ReleaseRolloutResponse, released)
     }
 
     async fn list_topics(

@@ -254,7 +254,7 @@ fn handle_event(broker: &Arc<Broker>, session: &mut Session, up: Up) {
         Some(up::Event::Alive(alive)) => {
             let mut clients = broker.clients.registry();
             for id in alive.client_ids.iter().filter_map(|id| id.parse::<ClientId>().ok()) {
-                clients.seen(&id, now);
+                clients.reported_alive(&id, now);
             }
         }
         Some(up::Event::Gone(gone)) => {
@@ -271,7 +271,10 @@ fn handle_event(broker: &Arc<Broker>, session: &mut Session, up: Up) {
             None => debug!("confirmations from an unidentified access point ignored"),
         },
         Some(up::Event::Lost(lost)) => {
-            broker.delivery.mark_unconfirmed(lost.client_id.parse::<ClientId>());
+            if let Ok(id) = lost.client_id.parse::<ClientId>() {
+                broker.clients.registry().disconnect(id.clone(), now);
+                broker.delivery.mark_unconfirmed([id]);
+            }
         }
         None => (),
     }

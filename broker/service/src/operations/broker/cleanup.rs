@@ -53,6 +53,7 @@ impl Broker {
             self.offsets.pulled.retain(&names);
             self.delivery.reservations.retain(&names);
             self.delivery.sweeps.retain(&names);
+            self.handover.retain_inquiries(&names);
         }
     }
 

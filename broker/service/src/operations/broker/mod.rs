@@ -102,9 +102,10 @@ impl Broker {
         let quotas = Arc::new(QuotaOps::new(replica.clone(), catalog.clone()));
         let users = Arc::new(UserOps { replica: replica.clone(), view: view.clone() });
         let clients = Arc::new(ClientOps::new(replica.clone(), messages.clone(), catalog.clone()));
-        let handover = Arc::new(HandoverOps::new(replica.clone(), clients.clone()));
         let rollouts =
             Arc::new(RolloutOps::new(replica.clone(), messages.clone(), clients.clone()));
+        let handover =
+            Arc::new(HandoverOps::new(replica.clone(), clients.clone(), rollouts.clone()));
         let timers = Arc::new(TimerOps {
             replica: replica.clone(),
             view: view.clone(),

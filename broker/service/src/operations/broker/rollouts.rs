@@ -1,7 +1,7 @@
 //! The leader's task that ends rollouts, and resends the messages that were set aside.
 //! `operations::rollouts` describes the mechanism.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use futures::future::try_join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use gateway_core::run_blocking;
 use proto::internal::ErrorChain;
-use proto::{Filter, QueueId, QueueOffset, Topic, remoting};
+use proto::{Filter, QueueId, QueueOffset, TagFilter, Topic, remoting};
 
 use super::Broker;
 use crate::machine::SendBack;
@@ -35,9 +35,8 @@ const CONCURRENT_COPIES: usize = 16;
 /// What the members of a consumer group agree on.
 #[derive(Debug, PartialEq)]
 struct Agreement {
-    /// The filter of the topic; for classic retries, those of all topics.
-    filters: HashMap<Topic, Filter>,
-    /// No other filter is recorded any more, so the messages that these reject are skipped.
+    filter: Filter,
+    /// No other filter is recorded any more, so the messages that this one rejects are skipped.
     is_final: bool,
 }
 
@@ -121,20 +120,15 @@ async fn step(
 
 /// `None` if the members disagree, or if there are none.
 fn agreement(broker: &Broker, key: &SubscriptionKey) -> Option<Agreement> {
-    let mut topics = vec![key.topic.clone()];
+    let is_final = broker.rollouts.recorded(key).is_none();
+
+    // Classic retries are not filtered. Only a leader of release 0.1.4 sets them aside.
     if key.topic == remoting::retry_topic(&key.group) {
-        topics = broker.clients.classic.topics_of(&key.group);
-        topics.retain(|topic| *topic != key.topic);
+        return Some(Agreement { filter: Filter::Tags(TagFilter::ALL), is_final });
     }
 
-    let mut agreement = Agreement { filters: HashMap::new(), is_final: true };
-    for topic in topics {
-        let subscription = SubscriptionKey { group: key.group.clone(), topic };
-        let [filter] = broker.rollouts.present_filters(&subscription).try_into().ok()?;
-        agreement.is_final &= broker.rollouts.recorded(&subscription).is_none();
-        agreement.filters.insert(subscription.topic, filter);
-    }
-    Some(agreement)
+    let [filter] = broker.rollouts.present_filters(key).try_into().ok()?;
+    Some(Agreement { filter, is_final })
 }
 
 impl Pass {
@@ -204,10 +198,7 @@ impl Pass {
         queue: QueueId,
         offsets: Vec<QueueOffset>,
     ) -> Result<(Vec<QueueOffset>, Vec<QueueOffset>), Error> {
-        let filters = self.agreement.filters.iter();
-        let interests: HashMap<Topic, Interests> = filters
-            .map(|(topic, filter)| (topic.clone(), Interests::new(Some(filter), &[])))
-            .collect();
+        let interests = Interests::new(Some(&self.agreement.filter), None);
         let broker = Arc::clone(broker);
         let topic = topic.clone();
 

@@ -106,9 +106,16 @@ impl Broker {
 
     fn add_rollouts(&self, more: &mut TypeStats) {
         for key in self.rollouts.subscriptions() {
-            let waiting = self.rollouts.status(&key).waiting;
-            more.rollouts.insert((key.group, key.topic), waiting);
+            let status = self.rollouts.status(&key);
+            let names = (key.group, key.topic);
+            if let Some(blocked_ms) = status.blocked_ms {
+                more.blocked_rollouts.insert(names.clone(), blocked_ms / 1000);
+            }
+            more.rollouts.insert(names, status.waiting);
         }
+
+        let omitted = keep_largest(&mut more.blocked_rollouts, |seconds| *seconds);
+        more.omitted.insert("blocked_rollout", omitted);
         more.omitted.insert("rollout", keep_largest(&mut more.rollouts, |waiting| *waiting));
     }
 

@@ -1,6 +1,6 @@
 //! Looks up the subscriptions of individual classic consumers.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use proto::classic::{Client, Subscription};
 use proto::v2::FilterExpression;
@@ -32,8 +32,24 @@ impl ClassicClients {
         connections.iter().any(|member| member.consumer().consume_type == "CONSUME_PASSIVELY")
     }
 
-    /// The newest filter of each member that shares the consumer group's offsets.
-    pub(crate) fn filters_of(&self, group: &str, topic: &str) -> HashSet<FilterExpression> {
+    /// Whether a member's heartbeat has no subscription to a topic.
+    pub(crate) fn reports_without(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        client: Option<&ClientId>,
+    ) -> bool {
+        let connections = self.connections_of(group, client);
+        !connections.is_empty()
+            && connections.iter().all(|member| member.subscription(topic.as_str()).is_none())
+    }
+
+    /// The members that share the consumer group's offsets, by their newest filter.
+    pub(crate) fn filters_of(
+        &self,
+        group: &str,
+        topic: &str,
+    ) -> HashMap<FilterExpression, HashSet<String>> {
         let members = self.members(group);
         let mut newest = HashMap::<&str, &Subscription>::new();
         for member in members.iter().filter(|member| !broadcasts(member.consumer())) {
@@ -44,10 +60,12 @@ impl ClassicClients {
             }
         }
 
-        newest
-            .values()
-            .map(|subscription| subscription.filter.clone().unwrap_or_default())
-            .collect()
+        let mut by_filter = HashMap::<_, HashSet<_>>::new();
+        for (member, subscription) in newest {
+            let filter = subscription.filter.clone().unwrap_or_default();
+            by_filter.entry(filter).or_default().insert(member.to_owned());
+        }
+        by_filter
     }
 
     /// The broadcasting members of all consumer groups that subscribe to a topic.
@@ -58,15 +76,6 @@ impl ClassicClients {
             broadcasts(member.consumer()) && member.subscription(topic.as_str()).is_some()
         });
         members
-    }
-
-    /// The topics that any member subscribes to.
-    pub(crate) fn topics_of(&self, group: &ConsumerGroup) -> Vec<Topic> {
-        let members = self.members(group.as_str());
-        let subscriptions = members.iter().flat_map(|member| &member.consumer().subscriptions);
-        let names: BTreeSet<&String> =
-            subscriptions.map(|subscription| &subscription.topic).collect();
-        names.into_iter().filter_map(|name| name.parse().ok()).collect()
     }
 
     /// A member as its heartbeat describes it.

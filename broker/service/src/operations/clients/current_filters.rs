@@ -50,6 +50,10 @@ impl CurrentFilters {
         }
     }
 
+    pub(crate) fn has_call(&self, subscriber: &Subscriber) -> bool {
+        self.lock().contains_key(subscriber)
+    }
+
     pub(crate) fn is_outdated(&self, subscriber: &Subscriber, filter: &Filter) -> bool {
         self.lock().get(subscriber).is_some_and(|entry| entry.filter != *filter)
     }

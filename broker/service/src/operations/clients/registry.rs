@@ -23,6 +23,11 @@ pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);
 /// heartbeat interval of the official clients.
 const PULL_MEMBER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A request that arrives this soon after a client's stream broke may have been sent before.
+const REQUEST_DELAY: Duration = Duration::from_secs(1);
+/// The same for an access point's periodic report of its active clients.
+const REPORT_DELAY: Duration = Duration::from_secs(10);
+
 /// Maximum different subscriptions that one conflict lists.
 const CONFLICT_VIEWS: usize = 16;
 
@@ -55,6 +60,8 @@ pub struct Clients {
     members: Index<ConsumerGroup, ClientId>,
     /// Clients that sent requests without being announced here, with the time of the last one.
     unannounced: HashMap<ClientId, Instant>,
+    /// Clients that have been silent since their Telemetry stream broke, with the time of that.
+    disconnected: HashMap<ClientId, Instant>,
     conflicts_reported: HashSet<(ConsumerGroup, Topic)>,
 }
 
@@ -102,6 +109,7 @@ impl Clients {
             subscribers: Index::default(),
             members: Index::default(),
             unannounced: HashMap::new(),
+            disconnected: HashMap::new(),
             conflicts_reported: HashSet::new(),
         }
     }
@@ -148,6 +156,31 @@ impl Clients {
 
     /// Records activity of the client.
     pub fn seen(&mut self, id: &ClientId, now: Instant) {
+        self.seen_within(id, REQUEST_DELAY, now);
+    }
+
+    /// Records an access point's report that the client was active lately.
+    pub(crate) fn reported_alive(&mut self, id: &ClientId, now: Instant) {
+        self.seen_within(id, REPORT_DELAY, now);
+    }
+
+    /// Records that the client's stream broke, as it does when its process is killed.
+    pub(crate) fn disconnect(&mut self, id: ClientId, now: Instant) {
+        if self.disconnected.len() < self.bound {
+            self.disconnected.insert(id, now);
+        }
+    }
+
+    /// Whether the client has been silent since its stream broke. It still counts as alive.
+    pub(crate) fn is_disconnected(&self, id: &ClientId) -> bool {
+        self.disconnected.contains_key(id)
+    }
+
+    fn seen_within(&mut self, id: &ClientId, delay: Duration, now: Instant) {
+        if self.disconnected.get(id).is_some_and(|broke_at| *broke_at + delay <= now) {
+            self.disconnected.remove(id);
+        }
+
         match self.known.get_mut(id) {
             Some(client) => client.last_seen = now,
             None if self.unannounced.len() < self.bound || self.unannounced.contains_key(id) => {
@@ -173,6 +206,7 @@ impl Clients {
     pub fn expire(&mut self, now: Instant) -> Vec<Departed> {
         let silent = |seen: Instant| now.saturating_duration_since(seen) >= CLIENT_TIMEOUT;
         self.unannounced.retain(|_, seen| !silent(*seen));
+        self.disconnected.retain(|_, broke_at| !silent(*broke_at + REPORT_DELAY));
         let expired: Vec<_> = self.known.extract_if(|_, client| silent(client.last_seen)).collect();
         expired.iter().for_each(|(id, client)| self.remove_from_indexes(id, client));
         expired.into_iter().map(|(client, gone)| Departed { client, group: gone.group }).collect()
@@ -507,6 +541,20 @@ mod tests {
         assert!(clients.expire(now + CLIENT_TIMEOUT).is_empty());
         assert_eq!(clients.expire(now + CLIENT_TIMEOUT * 2).len(), 1);
         assert!(clients.is_empty());
+    }
+
+    #[test]
+    fn a_client_is_disconnected_until_it_is_heard_of_after_its_stream_broke() {
+        let now = Instant::now();
+        let mut clients = Clients::new(10);
+        clients.disconnect(id("a"), now);
+
+        clients.seen(&id("a"), now + REQUEST_DELAY / 2);
+        clients.reported_alive(&id("a"), now + REPORT_DELAY / 2);
+        assert!(clients.is_disconnected(&id("a")), "both may be from before");
+
+        clients.seen(&id("a"), now + REPORT_DELAY / 2);
+        assert!(!clients.is_disconnected(&id("a")));
     }
 
     #[test]

@@ -11,7 +11,7 @@
 //!    commits `FinishHandover`, and asks no more. Messages that a classic consumer skips without a
 //!    commit are finished too (`skipped`).
 //!
-//! Decision 45 has the reasons.
+//! Decision 45 has the reasons. A consumer group's rollout is handed over too (`rollouts`).
 
 mod admin;
 pub mod confirm;
@@ -19,6 +19,7 @@ mod gate;
 pub mod keys;
 mod own_keys;
 pub mod progress;
+mod rollouts;
 mod skipped;
 
 pub(crate) use gate::Gate;
@@ -33,7 +34,8 @@ use proto::{BrokerName, ConsumerGroup, Topic};
 
 use crate::machine::State;
 use crate::operations::clients::ClientOps;
-use crate::replica::{Error, PlacementError, Replica, View};
+use crate::operations::rollouts::RolloutOps;
+use crate::replica::{Error, PlacementError, Replica, SubscriptionKey, View};
 
 /// A leader that takes longer is asked again in the next round.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -45,6 +47,8 @@ pub struct HandoverOps {
     replica: Arc<Replica>,
     view: View,
     clients: Arc<ClientOps>,
+    rollouts: Arc<RolloutOps>,
+    inquiries: Mutex<rollouts::Inquiries>,
     skipped: Mutex<skipped::SkippedRuns>,
     /// Set once the node has a directory.
     pub peers: OnceLock<HandoverClient>,
@@ -53,11 +57,17 @@ pub struct HandoverOps {
 }
 
 impl HandoverOps {
-    pub(super) fn new(replica: Arc<Replica>, clients: Arc<ClientOps>) -> Self {
+    pub(super) fn new(
+        replica: Arc<Replica>,
+        clients: Arc<ClientOps>,
+        rollouts: Arc<RolloutOps>,
+    ) -> Self {
         Self {
             view: replica.view.clone(),
             replica,
             clients,
+            rollouts,
+            inquiries: Mutex::default(),
             skipped: Mutex::default(),
             peers: OnceLock::new(),
             watches: Mutex::default(),
@@ -69,6 +79,7 @@ impl HandoverOps {
     pub(super) fn clear(&self) {
         self.skipped_runs().clear();
         self.watches().clear();
+        self.inquiries().clear();
         self.former_keys().clear();
         let metrics = &self.replica.metrics.placement;
         metrics.keys.set(0);
@@ -89,14 +100,19 @@ impl HandoverOps {
             let topic: Topic = query.topic.parse()?;
             let group = (!query.group.is_empty()).then(|| query.group.parse::<ConsumerGroup>());
             let group = group.transpose()?;
-            Ok(self.view.read(|state| {
-                let mut progress = Progress::default();
+
+            let mut progress = Progress::default();
+            self.view.read(|state| {
                 progress.placement_version = placement_version(state, &topic);
                 progress
                     .backlogs
                     .extend(group.iter().flat_map(|group| self.backlogs(state, group, &topic)));
-                progress
-            }))
+            });
+            if let Some(group) = group {
+                let key = SubscriptionKey { group, topic };
+                progress.rollout_filters = self.rollouts.awaited_expressions(&key);
+            }
+            Ok(progress)
         };
         queries.iter().map(answer).collect()
     }

@@ -7,7 +7,7 @@ use proto::remoting::PropertyMap;
 use proto::{Filter, classic::Message, tag_hash};
 
 use super::MessageOps;
-use crate::machine::rollouts::PutFilters;
+use crate::machine::rollouts::{PutFilters, RolloutFilters};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WantedBy {
@@ -20,9 +20,12 @@ pub(crate) enum WantedBy {
 /// The filter of the member that reads, and those of its consumer group's rollout.
 #[derive(Debug, Clone)]
 pub(crate) struct Interests {
-    /// `None` if the reader's filter is unknown. It then gets only the messages that all want.
-    own: Option<Matcher>,
-    rollout: Vec<Matcher>,
+    /// The reader's filter. If that is unknown, these are all filters of the rollout, and the reader
+    /// gets only the messages that each of them wants.
+    own: Vec<Matcher>,
+    is_own_known: bool,
+    /// The filters for which messages are held.
+    awaited: Vec<Matcher>,
 }
 
 #[derive(Debug, Clone)]
@@ -42,24 +45,34 @@ impl Matcher {
 }
 
 impl Interests {
-    pub(crate) fn new(own: Option<&Filter>, rollout: &[Filter]) -> Self {
-        Self { own: own.map(Matcher::new), rollout: rollout.iter().map(Matcher::new).collect() }
+    pub(crate) fn new(own: Option<&Filter>, rollout: Option<&RolloutFilters>) -> Self {
+        let recorded = rollout.into_iter().flat_map(|rollout| &rollout.filters);
+        let awaited = rollout.into_iter().flat_map(RolloutFilters::awaited);
+        Self {
+            own: match own {
+                Some(own) => vec![Matcher::new(own)],
+                None => recorded.map(|known| Matcher::new(&known.filter)).collect(),
+            },
+            is_own_known: own.is_some(),
+            awaited: awaited.map(Matcher::new).collect(),
+        }
     }
 
+    /// Whether another member may want a message that the reader rejects.
     pub(crate) fn is_rollout(&self) -> bool {
-        !self.rollout.is_empty()
+        !self.awaited.is_empty() || !self.is_own_known
     }
 
     /// Whether a filter needs more of a message than its tag.
     pub(crate) fn needs_message(&self) -> bool {
-        self.own.iter().chain(&self.rollout).any(|matcher| matches!(matcher, Matcher::Sql(_)))
+        self.own.iter().chain(&self.awaited).any(|matcher| matches!(matcher, Matcher::Sql(_)))
     }
 
     /// `None` unless the reader subscribes to a list of tags.
     pub(crate) fn own_tag_hashes(&self) -> Option<&[u64]> {
-        match self.own.as_ref()? {
-            Matcher::TagHashes(hashes) => Some(hashes),
-            Matcher::All | Matcher::Sql(_) => None,
+        match &self.own[..] {
+            [Matcher::TagHashes(hashes)] => Some(hashes),
+            _ => None,
         }
     }
 
@@ -75,16 +88,12 @@ impl Interests {
             Matcher::Sql(expression) => evaluate(expression),
         };
 
-        let reader_wants = match &self.own {
-            Some(own) => matches(own),
-            None => self.rollout.iter().all(matches),
-        };
         let has_unknown_filter =
-            self.own.is_none() || self.rollout.len() >= PutFilters::MAX_FILTERS;
+            !self.is_own_known || self.awaited.len() >= PutFilters::MAX_FILTERS;
 
-        if reader_wants {
+        if self.own.iter().all(matches) {
             WantedBy::Reader
-        } else if has_unknown_filter || self.rollout.iter().any(matches) {
+        } else if has_unknown_filter || self.awaited.iter().any(matches) {
             WantedBy::OtherMember
         } else {
             WantedBy::Nobody

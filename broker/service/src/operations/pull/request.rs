@@ -144,7 +144,7 @@ impl PullOps {
             let topics_version = self.view.read(State::topics_version);
             let max_bytes = open.max_bytes.min(self.replica.response_allowance());
             let found = match self.find_entries(&open.pull, source, protocol, reader, max_bytes) {
-                Ok(Found::Entries(scan)) if !self.rollouts_of(&open.pull).is_empty() => {
+                Ok(Found::Entries(scan)) if self.may_be_in_rollout(&open.pull) => {
                     let rescan =
                         self.rescan_in_rollout(&open.pull, source, puller, scan, max_bytes);
                     Box::pin(rescan).await

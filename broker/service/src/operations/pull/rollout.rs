@@ -1,18 +1,18 @@
 //! Pulls during a rollout, which must not skip the messages that another member wants.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use gateway_core::run_blocking;
-use proto::{Filter, QueueOffset, TagFilter, Topic, remoting};
+use proto::{Filter, QueueOffset, TagFilter};
 
 use super::PullOps;
 use super::output::Protocol;
 use super::scan::{Found, ScanResult};
 use super::source::Source;
 use crate::machine::QueueEntry;
-use crate::machine::rollouts::SetAsideAction;
+use crate::machine::rollouts::{RolloutFilters, SetAsideAction};
 use crate::operations::messages::{Interests, Pull, WantedBy};
+use crate::operations::rollouts::RolloutOps;
 use crate::replica::{Error, SubscriptionKey};
 
 /// Maximum entries that one step examines.
@@ -33,9 +33,6 @@ impl Puller {
         Self { protocol: Protocol::Grpc, subscription_version: None, may_be_gone: false };
 }
 
-/// The filters that a pull must respect, by the topic that a message was sent to.
-type RolloutInterests = HashMap<Topic, Interests>;
-
 impl PullOps {
     /// Replaces a scan that may have skipped another member's messages. Call it after that scan, so
     /// that no entry is newer than the state in which the rollout is looked up.
@@ -47,10 +44,14 @@ impl PullOps {
         scan: ScanResult,
         max_bytes: u64,
     ) -> Result<Found, Error> {
-        let interests = self.rollout_interests(pull, puller).await?;
-        if interests.is_empty() {
+        if self.keeps_own_offsets(pull, puller) {
             return Ok(Found::Entries(scan));
         }
+        let recorded = self.rollouts.filters(&subscription_of(pull), pull.deadline).await?;
+        let Some(recorded) = recorded.filter(|recorded| self.takes_part(pull, puller, recorded))
+        else {
+            return Ok(Found::Entries(scan));
+        };
         if source != Source::Leader {
             return if puller.may_be_gone {
                 Ok(Found::PullAgain)
@@ -68,40 +69,23 @@ impl PullOps {
         // Only the entries of the first scan were admitted.
         rescan.next = rescan.next.min(scan.next);
         rescan.entries.retain(|entry| entry.offset < scan.next);
-        self.pass_rollout(pull, puller, rescan, interests).await
+        self.pass_rollout(pull, puller, rescan, &recorded).await
     }
 
-    /// The subscriptions whose rollouts may concern a pull: its own, or for retries all of its group.
-    pub(super) fn rollouts_of(&self, pull: &Pull) -> Vec<SubscriptionKey> {
-        let key =
-            |topic: &Topic| SubscriptionKey { group: pull.group.clone(), topic: topic.clone() };
-        if remoting::retrying_group(&pull.topic).as_ref() == Some(&pull.group) {
-            return self.view.read(|state| {
-                state.rollouts_of(&pull.group).map(|(topic, _)| key(topic)).collect()
-            });
-        }
-
-        let own = key(&pull.topic);
-        if self.rollouts.may_have_filters(&own) { vec![own] } else { Vec::new() }
+    pub(super) fn may_be_in_rollout(&self, pull: &Pull) -> bool {
+        self.rollouts.may_have_filters(&subscription_of(pull))
     }
 
-    /// Empty if the pull may skip what its filter rejects.
-    async fn rollout_interests(
-        &self,
-        pull: &Pull,
-        puller: Puller,
-    ) -> Result<RolloutInterests, Error> {
-        let mut interests = RolloutInterests::new();
-        if self.keeps_own_offsets(pull, puller) {
-            return Ok(interests);
+    /// A pull that brings its own filter is a member's only if members have reported that filter.
+    /// Any other reader just looks through the topic, as far as the broker can tell.
+    fn takes_part(&self, pull: &Pull, puller: Puller, recorded: &RolloutFilters) -> bool {
+        if puller.subscription_version.is_some() {
+            return true;
         }
 
-        for key in self.rollouts_of(pull) {
-            let Some(filters) = self.rollouts.filters(&key, pull.deadline).await? else { continue };
-            let own = self.own_filter(pull, puller, &key.topic);
-            interests.insert(key.topic, Interests::new(own.as_ref(), &filters));
-        }
-        Ok(interests)
+        let Pull { group, topic, client, filter, .. } = pull;
+        RolloutOps::may_be_reported(recorded, filter)
+            && !self.clients.classic.reports_without(group, topic, client.as_ref())
     }
 
     /// Such a client skips messages only for itself.
@@ -116,20 +100,16 @@ impl PullOps {
     }
 
     /// `None` if no heartbeat has reported the filter with which the client checks this response.
-    fn own_filter(&self, pull: &Pull, puller: Puller, topic: &Topic) -> Option<Filter> {
-        let is_retry = *topic != pull.topic;
-        if puller.subscription_version.is_none() && !is_retry {
-            return Some(pull.filter.clone());
-        }
+    fn own_filter(&self, pull: &Pull, puller: Puller) -> Option<Filter> {
+        let Some(version) = puller.subscription_version else { return Some(pull.filter.clone()) };
 
-        let reported =
-            self.clients.classic.subscription_of(&pull.group, topic, pull.client.as_ref())?;
+        let Pull { group, topic, client, .. } = pull;
+        let reported = self.clients.classic.subscription_of(group, topic, client.as_ref())?;
         let filter = self.clients.filters.filter(reported.filter.as_ref()).ok()?;
 
         // Java reports the version of a rebalance late. Until then its pulls take every message.
-        let is_reported_late =
-            Some(reported.version) <= puller.subscription_version && takes_all(pull);
-        (is_retry || filter == pull.filter || is_reported_late).then_some(filter)
+        let is_reported_late = reported.version <= version && takes_all(pull);
+        (filter == pull.filter || is_reported_late).then_some(filter)
     }
 
     /// Picks the client's messages from an unfiltered scan, and sets aside those of others.
@@ -138,13 +118,13 @@ impl PullOps {
         pull: &Pull,
         puller: Puller,
         mut scan: ScanResult,
-        interests: RolloutInterests,
+        recorded: &RolloutFilters,
     ) -> Result<Found, Error> {
         let Pull { group, topic, queue, .. } = pull;
         let is_ordered = self.view.read(|state| {
             // A pull consumer takes no locks, so only its topic shows that it needs the order.
             let is_pull_consumer = puller.subscription_version.is_none();
-            state.is_ordered_group(group, topic)
+            state.is_ordered_in_rollout(group, topic)
                 || (is_pull_consumer && state.is_ordered_topic(topic))
         });
 
@@ -156,6 +136,8 @@ impl PullOps {
             });
         }
 
+        let own = self.own_filter(pull, puller);
+        let interests = Interests::new(own.as_ref(), Some(recorded));
         let may_set_aside = !is_ordered && !puller.may_be_gone;
         let ops = Arc::clone(self);
         let request = pull.clone();
@@ -163,7 +145,7 @@ impl PullOps {
             run_blocking(move || ops.sort_entries(&request, entries, &interests, may_set_aside))
                 .await?;
 
-        let key = SubscriptionKey { group: group.clone(), topic: topic.clone() };
+        let key = subscription_of(pull);
         let action = SetAsideAction::Add;
         self.rollouts.update_set_aside(&key, *queue, action, &sorted.others, pull.deadline).await?;
 
@@ -173,6 +155,9 @@ impl PullOps {
         if scan.next > pull.offset {
             Ok(Found::Entries(scan))
         } else if is_ordered {
+            if let Some((offset, reader)) = sorted.stop.zip(own) {
+                self.rollouts.waits.note(&key, *queue, offset, &reader);
+            }
             Ok(Found::Nothing)
         } else {
             Ok(Found::PullAgain)
@@ -183,13 +168,22 @@ impl PullOps {
         &self,
         pull: &Pull,
         entries: Vec<QueueEntry>,
-        interests: &RolloutInterests,
+        interests: &Interests,
         may_set_aside: bool,
     ) -> Result<Sorted, Error> {
+        let committed = self.view.committed_offset(&pull.group, &pull.topic, pull.queue);
+
         let mut sorted = Sorted::default();
         for entry in entries {
+            let wanted_by =
+                match self.rollouts.examine(&pull.topic, pull.queue, &entry, interests)? {
+                    // The consumer group has consumed the message already, or has set it aside.
+                    WantedBy::OtherMember if Some(entry.offset) < committed => WantedBy::Nobody,
+                    wanted_by => wanted_by,
+                };
+
             let has_room = sorted.own.len() < pull.batch;
-            match self.rollouts.examine(&pull.topic, pull.queue, &entry, interests)? {
+            match wanted_by {
                 WantedBy::Nobody if !takes_all(pull) => {}
                 WantedBy::Reader | WantedBy::Nobody if has_room => sorted.own.push(entry),
                 WantedBy::OtherMember if may_set_aside => sorted.others.push(entry.offset),
@@ -209,6 +203,10 @@ struct Sorted {
     others: Vec<QueueOffset>,
     /// The first entry that the pull cannot pass.
     stop: Option<QueueOffset>,
+}
+
+fn subscription_of(pull: &Pull) -> SubscriptionKey {
+    SubscriptionKey { group: pull.group.clone(), topic: pull.topic.clone() }
 }
 
 fn takes_all(pull: &Pull) -> bool {

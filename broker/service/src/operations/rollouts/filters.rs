@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use proto::{Filter, TagFilter};
 use proto::{
@@ -12,18 +12,14 @@ use proto::{
 use tokio::time::timeout_at;
 
 use super::RolloutOps;
+use super::roster::{Observation, Present, Roster};
 use crate::machine::base::level;
-use crate::machine::rollouts::PutFilters;
-use crate::machine::{Command, State};
+use crate::machine::rollouts::{
+    FilterList, FilterStatus, PutFilters, PutRollout, RecordedFilter, RolloutFilters,
+};
+use crate::machine::{Command, Rejection, State};
 use crate::replica::{Error, SubscriptionKey};
 use crate::settings::deletion::DeletionLimit;
-
-/// A filter that a wider one has replaced is retired after this long without a member. A classic
-/// member that has reconnected is unknown until its next heartbeat, for up to 30 s.
-const REPLACED_GRACE: Duration = Duration::from_secs(40);
-
-/// The recorded filters that no member has, and since when this leader has seen that.
-pub(super) type Absences = Vec<(Filter, Instant)>;
 
 impl RolloutOps {
     /// Whether [`Self::filters`] may find any.
@@ -32,26 +28,34 @@ impl RolloutOps {
     }
 
     /// The filters that a read must respect; `None` while the members agree. The leader first records
-    /// those that are new.
+    /// those that are new, or have returned.
     pub(crate) async fn filters(
         &self,
         key: &SubscriptionKey,
         deadline: Instant,
-    ) -> Result<Option<Arc<[Filter]>>, Error> {
+    ) -> Result<Option<Arc<RolloutFilters>>, Error> {
         if !self.may_have_filters(key) {
             return Ok(None);
         }
 
         let recorded = self.recorded(key).unwrap_or_default();
-        let has_news = with_filters(recorded.to_vec(), self.members.filters(key)) != *recorded;
-        if has_news && self.replica.is_leader() {
+        let is_news = |filter: &Filter| match status_in(&recorded, filter) {
+            Some(status) => status == FilterStatus::Departed,
+            None => recorded.filters.len() < PutFilters::MAX_FILTERS,
+        };
+        if self.members.filters(key).iter().any(is_news) && self.replica.is_leader() {
             Box::pin(self.update_filters(key, deadline)).await?;
         }
         Ok(self.recorded(key))
     }
 
-    pub(crate) fn recorded(&self, key: &SubscriptionKey) -> Option<Arc<[Filter]>> {
+    pub(crate) fn recorded(&self, key: &SubscriptionKey) -> Option<Arc<RolloutFilters>> {
         self.view.read(|state| state.rollout_filters(&key.group, &key.topic).cloned())
+    }
+
+    /// Whether a member of a rollout may have reported this filter.
+    pub(crate) fn may_be_reported(recorded: &RolloutFilters, filter: &Filter) -> bool {
+        status_in(recorded, filter).is_some() || recorded.filters.len() >= PutFilters::MAX_FILTERS
     }
 
     /// The subscriptions that have a rollout, or may need one.
@@ -66,13 +70,15 @@ impl RolloutOps {
             },
         ));
 
-        self.absences().retain(|key, _| keys.contains(key));
+        self.rosters().retain(|key, _| keys.contains(key));
+        self.waits.retain(&keys);
         keys
     }
 
     /// Starts all grace periods again, since members may have come and gone under another leader.
     pub(crate) fn clear(&self) {
-        self.absences().clear();
+        self.rosters().clear();
+        self.waits.clear();
     }
 
     /// Records the members' new filters, and retires those whose grace period has ended.
@@ -81,94 +87,153 @@ impl RolloutOps {
         key: &SubscriptionKey,
         deadline: Instant,
     ) -> Result<(), Error> {
-        if self.changed_filters(key).is_none() {
-            return Ok(());
+        let recorded = self.recorded(key).unwrap_or_default();
+        if self.derive(key, &recorded) != *recorded {
+            self.change(key, deadline, |recorded| self.derive(key, recorded)).await?;
+        }
+        Ok(())
+    }
+
+    /// The awaited filters, for [`Self::adopt`] on another broker group.
+    pub(crate) fn awaited_expressions(&self, key: &SubscriptionKey) -> Vec<FilterExpression> {
+        self.recorded(key).unwrap_or_default().awaited().map(expression).collect()
+    }
+
+    /// Joins the rollout of another broker group, which knows the members and their order better.
+    pub(crate) async fn adopt(
+        &self,
+        key: &SubscriptionKey,
+        expressions: &[FilterExpression],
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let merge = |recorded: &RolloutFilters| {
+            let mut merged = RolloutFilters { filters: Vec::new(), ..*recorded };
+            let parse = |expression| Filter::from_expression(Some(expression)).ok();
+            let own = recorded.filters.iter().map(|known| known.filter.clone());
+            for filter in expressions.iter().filter_map(parse).chain(own) {
+                if merged.status_of(&filter).is_none() {
+                    let status = recorded.status_of(&filter).unwrap_or(FilterStatus::Awaited);
+                    merged.filters.push(RecordedFilter { filter, status });
+                }
+            }
+
+            self.rosters().remove(key);
+            self.derive(key, &merged)
+        };
+        self.change(key, deadline, merge).await
+    }
+
+    /// Ends the wait of an ordered consumer group. Returns false if it has no ordered rollout.
+    pub(crate) async fn release(
+        &self,
+        key: &SubscriptionKey,
+        deadline: Instant,
+    ) -> Result<bool, Error> {
+        let SubscriptionKey { group, topic } = key;
+        self.replica.catch_up(deadline).await?;
+        let is_ordered_rollout = self.view.read(|state| {
+            state.topic(topic).ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
+            state.group(group).ok_or(Rejection::GroupNotFound)?;
+            Ok::<_, Error>(state.rollout_filters(group, topic).is_some() && may_wait(state, key))
+        })?;
+        if !is_ordered_rollout {
+            return Ok(false);
         }
 
+        // A filter without members is retired, so that it is awaited again if it returns.
+        let release = |recorded: &RolloutFilters| {
+            let observation = self.observe(key);
+            let mut released = recorded.clone();
+            released.filters.retain(|known| observation.members_of(&known.filter).is_some());
+            released.filters.iter_mut().for_each(|known| known.status = FilterStatus::Released);
+            if released.filters.len() > 1 { released } else { RolloutFilters::default() }
+        };
+        self.change(key, deadline, release).await?;
+
+        tracing::warn!(%group, %topic, "an administrator has released a rollout; members skip the messages that their own filter rejects");
+        Ok(true)
+    }
+
+    /// Replaces the recorded filters with those that `next` derives from them.
+    async fn change(
+        &self,
+        key: &SubscriptionKey,
+        deadline: Instant,
+        next: impl FnOnce(&RolloutFilters) -> RolloutFilters,
+    ) -> Result<(), Error> {
         let turn = timeout_at(deadline.into(), self.recording.lock()).await;
         let _turn = turn.map_err(|_| Error::Unknown)?;
         // A new leader may not have applied the last list yet.
         self.replica.catch_up(deadline).await?;
-        let Some(filters) = self.changed_filters(key) else { return Ok(()) };
+
+        let recorded = self.recorded(key).unwrap_or_default();
+        let changed = next(&recorded);
+        if changed == *recorded {
+            return Ok(());
+        }
+        self.replica.administer(&command(key, &changed), deadline).await?;
 
         let SubscriptionKey { group, topic } = key;
-        let command = PutFilters {
-            group: group.clone(),
-            topic: topic.clone(),
-            filters: filters.iter().map(expression).collect(),
-        };
-        self.replica.administer(&Command::PutFilters(command), deadline).await?;
-
-        match filters.len() {
+        let awaited = changed.awaited().count();
+        match changed.filters.len() {
             0 => tracing::info!(%group, %topic, "rollout ended"),
-            filters => tracing::info!(%group, %topic, filters, "filters of a rollout recorded"),
+            filters => {
+                tracing::info!(%group, %topic, filters, awaited, "filters of a rollout recorded");
+            }
         }
-        // Requests may have waited for a retired filter, or have dropped a plan under the old list.
+
+        // Requests may have waited for a filter, or have dropped a plan under the old list.
+        if awaited < recorded.awaited().count() {
+            self.waits.remove(key);
+        }
         self.replica.readers.wake_topic(topic);
         self.replica.waiting.wake_next(key);
         Ok(())
     }
 
-    /// The list that should be recorded, unless it is already.
-    fn changed_filters(&self, key: &SubscriptionKey) -> Option<Vec<Filter>> {
+    /// The filters that should be recorded in place of these.
+    fn derive(&self, key: &SubscriptionKey, recorded: &RolloutFilters) -> RolloutFilters {
+        let SubscriptionKey { group, topic } = key;
         if !self.view.read(|state| may_have_rollout(state, key)) {
-            return None;
+            return self.recorded(key).as_deref().cloned().unwrap_or_default();
         }
-        let recorded = self.recorded(key).unwrap_or_default();
-        let present = self.present_filters(key);
 
-        let remaining = self.remaining_grace(key, &recorded, &present);
-        let kept = recorded.iter().zip(remaining).filter(|(_, left)| *left != Some(Duration::ZERO));
-        let filters = with_filters(kept.map(|(filter, _)| filter.clone()).collect(), present);
-        (filters != *recorded).then_some(filters)
+        let observation = self.observe(key);
+        let mut rosters = self.rosters();
+        let filters =
+            rosters.entry(key.clone()).or_default().update(&recorded.filters, &observation);
+        drop(rosters);
+
+        let has_locks = self.view.read(|state| {
+            let is_fifo = state.group(group).is_some_and(|config| config.fifo);
+            state.level() >= level::ORDERED_ROLLOUTS
+                && !is_fifo
+                && state.is_ordered_group(group, topic)
+        });
+        let has_locked = !filters.is_empty() && (recorded.has_locked || has_locks);
+        RolloutFilters { filters, has_locked }
     }
 
-    /// For each recorded filter, the time until it is retired; `None` if its grace period has not begun.
-    pub(super) fn remaining_grace(
-        &self,
-        key: &SubscriptionKey,
-        recorded: &[Filter],
-        present: &[Filter],
-    ) -> Vec<Option<Duration>> {
-        // While all members are down, nothing shows which version will come back.
-        let is_paused = present.is_empty() && self.view.consumer_group(&key.group).is_some();
-        let present: Vec<Filter> = present.iter().cloned().map(recordable).collect();
+    pub(super) fn observe(&self, key: &SubscriptionKey) -> Observation {
+        let mut present = self.present_members(key);
+        for Present { filter, .. } in &mut present {
+            *filter = recordable(filter.clone());
+        }
+
+        let is_paused = present.is_empty()
+            && self.view.consumer_group(&key.group).is_some()
+            && !self.has_member_without_topic(key);
+        // Other consumer groups lose nothing by setting messages aside for a little longer.
+        let marks_departures = self
+            .view
+            .read(|state| state.level() >= level::ORDERED_ROLLOUTS && may_wait(state, key));
         let full_grace = self.replica.limits().duration(DeletionLimit::RolloutGrace);
-
-        let mut all_absences = self.absences();
-        let absences = all_absences.entry(key.clone()).or_default();
-        let earlier = std::mem::take(absences);
-
-        let mut remaining = Vec::new();
-        for filter in recorded {
-            if is_paused || present.contains(filter) {
-                remaining.push(None);
-                continue;
-            }
-
-            let known = earlier.iter().find(|(absent, _)| absent == filter);
-            let since = known.map_or_else(Instant::now, |(_, since)| *since);
-            absences.push((filter.clone(), since));
-
-            let is_replaced = present.iter().any(|wider| covers(wider, filter));
-            let grace = if is_replaced { full_grace.min(REPLACED_GRACE) } else { full_grace };
-            remaining.push(Some(grace.saturating_sub(since.elapsed())));
-        }
-        remaining
+        Observation { present, is_paused, marks_departures, full_grace, now: Instant::now() }
     }
 
-    fn absences(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Absences>> {
-        self.absences.lock().unpoisoned()
+    pub(super) fn rosters(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Roster>> {
+        self.rosters.lock().unpoisoned()
     }
-}
-
-/// Whether `wider` is known to match every message that `filter` matches.
-fn covers(wider: &Filter, filter: &Filter) -> bool {
-    let Filter::Tags(wider) = wider else { return false };
-    let Some(wider) = wider.hashes() else { return true };
-    let Filter::Tags(tags) = filter else { return false };
-
-    tags.hashes().is_some_and(|tags| tags.iter().all(|tag| wider.contains(tag)))
 }
 
 fn may_have_rollout(state: &State, key: &SubscriptionKey) -> bool {
@@ -177,21 +242,26 @@ fn may_have_rollout(state: &State, key: &SubscriptionKey) -> bool {
         && state.bound_topic(&key.group) != Some(&key.topic)
 }
 
-/// Appends the missing filters to a list. One filter alone is no rollout, so that list is empty.
-fn with_filters(mut list: Vec<Filter>, filters: Vec<Filter>) -> Vec<Filter> {
-    for filter in filters {
-        if list.len() < PutFilters::MAX_FILTERS && !list.contains(&filter) {
-            let filter = recordable(filter);
-            if !list.contains(&filter) {
-                list.push(filter);
-            }
-        }
-    }
+/// Whether some member may wait at the messages of another, instead of setting them aside.
+fn may_wait(state: &State, SubscriptionKey { group, topic }: &SubscriptionKey) -> bool {
+    state.is_ordered_in_rollout(group, topic) || state.is_ordered_topic(topic)
+}
 
-    if list.len() == 1 {
-        list.clear();
+fn status_in(recorded: &RolloutFilters, filter: &Filter) -> Option<FilterStatus> {
+    recorded.status_of(filter).or_else(|| recorded.status_of(&recordable(filter.clone())))
+}
+
+/// A plain list needs only the command of feature level 10.
+fn command(key: &SubscriptionKey, recorded: &RolloutFilters) -> Command {
+    let SubscriptionKey { group, topic } = key.clone();
+    let filters = recorded.filters.iter().map(|known| (expression(&known.filter), known.status));
+    let list = FilterList { filters: filters.collect(), has_locked: recorded.has_locked };
+
+    if list.is_plain() {
+        Command::PutFilters(PutFilters { group, topic, filters: list.expressions() })
+    } else {
+        Command::PutRollout(PutRollout { group, topic, list })
     }
-    list
 }
 
 /// A filter near the limits may exceed them when it is printed. It is then recorded as `*`.
@@ -206,21 +276,4 @@ fn expression(filter: &Filter) -> FilterExpression {
         Filter::Sql(_) => FilterType::Sql,
     };
     FilterExpression { r#type: kind.into(), expression: filter.to_string() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_filter_with_all_its_tags_covers_another() {
-        let tags = |text: &str| Filter::Tags(text.parse().unwrap());
-        let sql = Filter::Sql(Arc::new("a > 1".parse().unwrap()));
-
-        assert!(covers(&tags("a || b"), &tags("a")));
-        assert!(covers(&tags("*"), &sql));
-        assert!(!covers(&tags("a"), &tags("a || b")));
-        assert!(!covers(&tags("a"), &tags("*")));
-        assert!(!covers(&sql, &tags("a")));
-    }
 }

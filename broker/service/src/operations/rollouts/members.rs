@@ -11,6 +11,7 @@ use proto::internal::{ErrorChain, Unpoisoned};
 use proto::{ClientId, Filter, classic};
 
 use super::RolloutOps;
+use super::roster::Present;
 use crate::operations::clients::{Client, broadcasts};
 use crate::replica::SubscriptionKey;
 
@@ -170,30 +171,57 @@ impl RolloutOps {
 
     /// Forgets the members that have left, and returns the filters of the others, oldest first.
     pub(crate) fn present_filters(&self, key: &SubscriptionKey) -> Vec<Filter> {
+        self.present_members(key).into_iter().map(|present| present.filter).collect()
+    }
+
+    /// The same, each with its members.
+    pub(super) fn present_members(&self, key: &SubscriptionKey) -> Vec<Present> {
         // A member that is noted after this moment stays, whatever the registries have said.
         let began = Instant::now();
         let noted = self.members.lock().versions.get(key).cloned().unwrap_or_default();
-
-        let expressions = self.clients.classic.filters_of(key.group.as_str(), key.topic.as_str());
-        let parse = |expression| self.clients.filters.filter(Some(expression)).ok();
-        let classic: Vec<Filter> = expressions.iter().filter_map(parse).collect();
+        let classic = self.classic_members(key);
 
         let sightings = noted.iter().flat_map(|version| &version.clients);
-        let departed: HashSet<&ClientId> = sightings
+        let departed: HashSet<&ClientId> = (sightings.clone())
             .filter(|(client, sighting)| !self.is_member(key, client, **sighting))
             .map(|(client, _)| client)
             .collect();
+        // These stay noted, since a client that reconnects may not report its filter again.
+        let clients = sightings.map(|(client, _)| client);
+        let disconnected: HashSet<&ClientId> =
+            clients.filter(|client| self.is_disconnected(key, client)).collect();
 
+        let mut present = Vec::new();
         self.members.update(key, |versions| {
             for Version { filter, heartbeat, clients } in versions.iter_mut() {
+                let reporting = classic.iter().filter(|reported| reported.filter == *filter);
+                let mut members: HashSet<String> =
+                    reporting.flat_map(|reported| reported.members.clone()).collect();
+
                 heartbeat.take_if(|at| *at < began);
-                if classic.contains(filter) {
+                if !members.is_empty() {
                     heartbeat.get_or_insert(began);
                 }
                 clients.retain(|client, seen| seen.at >= began || !departed.contains(client));
+
+                let connected = clients.keys().filter(|client| !disconnected.contains(client));
+                members.extend(connected.map(ToString::to_string));
+                if heartbeat.is_some() || !members.is_empty() {
+                    present.push(Present { filter: filter.clone(), members });
+                }
             }
         });
-        self.members.filters(key)
+        present
+    }
+
+    /// Different expressions can have the same filter, which is then listed for each.
+    fn classic_members(&self, key: &SubscriptionKey) -> Vec<Present> {
+        let reported = self.clients.classic.filters_of(key.group.as_str(), key.topic.as_str());
+        let parse = |(expression, members)| {
+            let filter = self.clients.filters.filter(Some(&expression)).ok()?;
+            Some(Present { filter, members })
+        };
+        reported.into_iter().filter_map(parse).collect()
     }
 
     fn is_member(&self, key: &SubscriptionKey, id: &ClientId, sighting: Sighting) -> bool {
@@ -204,6 +232,30 @@ impl RolloutOps {
         let is_calling = sighting.is_call && sighting.at.elapsed() < CALL_TIMEOUT;
 
         registry.is_alive(id, Instant::now()) && (is_subscribed || is_calling)
+    }
+
+    /// Whether a client has shown no sign of life since its stream broke, as after a kill.
+    fn is_disconnected(&self, key: &SubscriptionKey, id: &ClientId) -> bool {
+        let is_silent = self.clients.registry().is_disconnected(id);
+        let subscriber = || (id.clone(), key.group.clone(), key.topic.clone());
+        is_silent && !self.clients.current_filters.has_call(&subscriber())
+    }
+
+    /// Whether a member of the consumer group has reported that it does not read the topic.
+    pub(super) fn has_member_without_topic(&self, key: &SubscriptionKey) -> bool {
+        let SubscriptionKey { group, topic } = key;
+        let classic = self.clients.classic.members(group.as_str());
+        let registry = self.clients.registry();
+
+        // A client that names no topic at all may read any.
+        let is_classic_without = classic.iter().any(|member| {
+            !member.consumer().subscriptions.is_empty()
+                && member.subscription(topic.as_str()).is_none()
+        });
+        let is_grpc_without = registry
+            .members(group)
+            .any(|(_, client)| !client.topics.is_empty() && !client.topics.contains_key(topic));
+        is_classic_without || is_grpc_without
     }
 
     /// Forgets the members that have left, in all subscriptions.

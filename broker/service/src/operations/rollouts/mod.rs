@@ -3,18 +3,23 @@
 //!
 //! 1. The leader notes each member's filter, from heartbeats, settings and receive calls (`members`).
 //! 2. Once there are two, it records them in the log (`filters`). A replica that has a later message
-//!    therefore knows the filters too.
-//! 3. A member never skips a message that a recorded filter wants. The message is first *set aside*
-//!    by a command, or an ordered consumer group waits at it (`pull/rollout.rs`, `delivery/pop`).
+//!    therefore knows the filters too. A broker group that gets the topic later copies them
+//!    (`handover/rollouts.rs`).
+//! 3. A member never skips a message that an awaited filter wants. The message is *set aside* by a
+//!    command, or an ordered consumer group waits at it (`pull/rollout.rs`, `delivery/pop`, `waits`).
 //! 4. When the members agree, the leader resends the messages that their filter matches
 //!    (`broker/rollouts.rs`).
-//! 5. A filter without members is retired after a grace period. When one is left, the rollout ends,
-//!    and the remaining messages count as filtered out.
+//! 5. A filter without members is retired; only the newest one has a long grace period (`roster`).
+//!    When one is left, the rollout ends, and the remaining messages count as filtered out.
 
 mod filters;
 mod members;
+mod roster;
+#[cfg(test)]
+mod roster_test;
 mod set_aside;
 mod status;
+mod waits;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -22,8 +27,9 @@ use std::sync::{Arc, Mutex};
 use crate::operations::clients::ClientOps;
 use crate::operations::messages::MessageOps;
 use crate::replica::{Replica, SubscriptionKey, View};
-use filters::Absences;
 use members::MemberFilters;
+use roster::Roster;
+use waits::Waits;
 
 #[derive(Debug)]
 pub(crate) struct RolloutOps {
@@ -32,7 +38,8 @@ pub(crate) struct RolloutOps {
     messages: Arc<MessageOps>,
     clients: Arc<ClientOps>,
     members: MemberFilters,
-    absences: Mutex<HashMap<SubscriptionKey, Absences>>,
+    rosters: Mutex<HashMap<SubscriptionKey, Roster>>,
+    pub(crate) waits: Waits,
     /// Held while filters are proposed, since each list is derived from the one before.
     recording: tokio::sync::Mutex<()>,
 }
@@ -45,7 +52,8 @@ impl RolloutOps {
     ) -> Self {
         Self {
             members: MemberFilters::default(),
-            absences: Mutex::default(),
+            rosters: Mutex::default(),
+            waits: Waits::default(),
             recording: tokio::sync::Mutex::default(),
             view: replica.view.clone(),
             replica,

@@ -1,10 +1,8 @@
 //! Examines the messages of a rollout, and proposes which of them are set aside.
 
-use std::collections::HashMap;
 use std::time::Instant;
 
-use proto::remoting::{self, properties};
-use proto::{QueueId, QueueOffset, Topic, classic::Message};
+use proto::{QueueId, QueueOffset, Topic};
 
 use super::RolloutOps;
 use crate::machine::base::trace::{Event, Kind, Subject};
@@ -51,18 +49,16 @@ impl RolloutOps {
         self.view.traces().add(Event { group: Some(key.group.clone()), ..event });
     }
 
-    /// Who wants the message of an entry. `interests` are by topic: a classic retry is subject to those
-    /// of the topic that it was sent to, and goes to any reader if that has none. It may block.
+    /// Who wants the message of an entry. It may block.
     pub(crate) fn examine(
         &self,
         topic: &Topic,
         queue: QueueId,
         entry: &QueueEntry,
-        interests: &HashMap<Topic, Interests>,
+        interests: &Interests,
     ) -> Result<WantedBy, Error> {
-        let of_topic = interests.get(topic);
-        if let Some(by_tags) = of_topic.filter(|interests| !interests.needs_message()) {
-            return Ok(by_tags.by_tag(entry.tag_hash));
+        if !interests.needs_message() {
+            return Ok(interests.by_tag(entry.tag_hash));
         }
 
         if self.view.is_lost(entry.position) {
@@ -73,16 +69,6 @@ impl RolloutOps {
             return Ok(WantedBy::Nobody);
         };
         let message = self.messages.as_filtered(StoredMessage::new(topic, queue, entry, &bytes))?;
-
-        match of_topic.or_else(|| interests.get(&first_topic(&message)?)) {
-            Some(interests) => Ok(self.messages.wanted_by(interests, &message)),
-            None => Ok(WantedBy::Reader),
-        }
+        Ok(self.messages.wanted_by(interests, &message))
     }
-}
-
-/// The topic that a retry was first sent to.
-fn first_topic(message: &Message) -> Option<Topic> {
-    let name = message.classic.as_ref()?.properties.get(properties::RETRY_TOPIC)?;
-    remoting::topic(name).ok()
 }

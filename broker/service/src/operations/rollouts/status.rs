@@ -2,10 +2,12 @@
 
 use proto::admin::{RolloutFilter, RolloutStatus};
 use proto::clock::millis;
-use proto::{ConsumerGroup, Topic};
+use proto::{ConsumerGroup, Filter, Topic};
 
 use super::RolloutOps;
-use crate::machine::rollouts::Rollout;
+use super::roster::{Observation, covers};
+use super::waits::Wait;
+use crate::machine::rollouts::{FilterStatus, RecordedFilter, Rollout, RolloutFilters};
 use crate::machine::{State, TopicState};
 use crate::replica::SubscriptionKey;
 
@@ -24,24 +26,61 @@ impl RolloutOps {
         status.topic = topic.to_string();
 
         let recorded = self.recorded(key).unwrap_or_default();
-        let remaining = self.remaining_grace(key, &recorded, &self.present_filters(key));
-        for (filter, left) in recorded.iter().zip(remaining) {
-            let mut described = RolloutFilter::default();
-            described.expression = filter.to_string();
-            described.retired_in_ms = left.map(millis);
-            status.filters.push(described);
-        }
+        let observation = self.observe(key);
+        let waits = self.current_waits(key, &recorded);
+        status.filters = self.describe_filters(key, &recorded, &observation, &waits);
+        status.blocked_ms = waits.iter().map(|wait| millis(wait.since.elapsed())).max();
 
+        // Without members, or with one awaited filter that all have, nothing waits for the rollout.
+        let present = || observation.present.iter().map(|present| &present.filter);
+        let may_block = present().any(|reader| recorded.awaited().any(|to| !covers(reader, to)));
         self.view.read(|state| {
             status.waiting = state.rollout(group, topic).map_or(0, Rollout::set_aside_count);
-            status.ordered = !recorded.is_empty() && waits_in_order(state, key);
+            status.ordered = !recorded.filters.is_empty() && waits_in_order(state, key);
 
-            if status.ordered {
+            if status.ordered && may_block {
                 let queues = state.topic(topic).map_or(0, TopicState::readable);
                 status.waiting = state.lag_in(group, topic, 0..queues);
             }
         });
         status
+    }
+
+    fn current_waits(&self, key: &SubscriptionKey, recorded: &RolloutFilters) -> Vec<Wait> {
+        let mut waits = self.waits.recent(key);
+        waits.retain(|wait| {
+            let committed = self.view.committed_offset(&key.group, &key.topic, wait.queue);
+            committed.is_none_or(|committed| committed <= wait.offset)
+                && recorded.awaited().any(|filter| !covers(&wait.reader, filter))
+        });
+        waits
+    }
+
+    fn describe_filters(
+        &self,
+        key: &SubscriptionKey,
+        recorded: &RolloutFilters,
+        observation: &Observation,
+        waits: &[Wait],
+    ) -> Vec<RolloutFilter> {
+        let Some(newest) = recorded.filters.last() else { return Vec::new() };
+        let mut rosters = self.rosters();
+        let roster = rosters.entry(key.clone()).or_default();
+        // The task that records the result may not have seen the last departure yet.
+        roster.update(&recorded.filters, observation);
+
+        let is_waited_for =
+            |filter: &Filter| waits.iter().any(|wait| !covers(&wait.reader, filter));
+        let describe = |RecordedFilter { filter, status }: &RecordedFilter| {
+            let mut described = RolloutFilter::default();
+            described.expression = filter.to_string();
+            described.retired_in_ms =
+                roster.remaining_grace(filter, &newest.filter, observation).map(millis);
+            described.blocking = *status == FilterStatus::Awaited && is_waited_for(filter);
+            described.released = *status == FilterStatus::Released;
+            described
+        };
+        recorded.filters.iter().map(describe).collect()
     }
 }
 
@@ -51,5 +90,5 @@ fn waits_in_order(state: &State, key: &SubscriptionKey) -> bool {
 
     // Pull consumers take no locks, and wait in an ordered topic.
     let sets_aside = state.rollout(group, topic).is_some_and(|known| !known.set_aside.is_empty());
-    state.is_ordered_group(group, topic) || (state.is_ordered_topic(topic) && !sets_aside)
+    state.is_ordered_in_rollout(group, topic) || (state.is_ordered_topic(topic) && !sets_aside)
 }

@@ -5,19 +5,34 @@ use proto::QueueOffset;
 use crate::machine::base::{ApplyContext, Outcome, Rejection};
 use crate::machine::dead_letters::ResendMessage;
 use crate::machine::offsets::commands::{ResetOffsets, ResetTo};
-use crate::machine::rollouts::{PutFilters, SetAsideAction, UpdateSetAside};
+use crate::machine::pop::PopInRollout;
+use crate::machine::rollouts::{PutFilters, PutRollout, SetAsideAction, UpdateSetAside};
 use crate::machine::state::State;
 use crate::store;
 
 impl State {
-    pub(super) fn put_filters(&mut self, mut c: PutFilters) -> Outcome {
+    pub(super) fn put_rollout(&mut self, mut c: PutRollout) -> Outcome {
         let Some(topic) = self.catalog.topics.id(&c.topic) else {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
 
-        c.filters.truncate(PutFilters::MAX_FILTERS);
-        self.rollouts.edit(&mut self.core.batch, topic, &c.group).put_filters(c.filters);
+        c.list.filters.truncate(PutFilters::MAX_FILTERS);
+        self.rollouts.edit(&mut self.core.batch, topic, &c.group).put_filters(c.list);
         Outcome::Done
+    }
+
+    pub(super) fn pop_in_rollout(
+        &mut self,
+        at: ApplyContext,
+        PopInRollout { pop, set_aside }: &PopInRollout,
+    ) -> Result<Outcome, store::Error> {
+        let (outcome, passed) = self.pop_applier().pop_in_rollout(at, pop, set_aside)?;
+
+        for (queue, offsets) in passed {
+            let topic = self.catalog.topics.id(&pop.topic).expect("the pop found it");
+            self.rollouts.edit(&mut self.core.batch, topic, &pop.group).add(queue, &offsets);
+        }
+        Ok(outcome)
     }
 
     pub(super) fn update_set_aside(

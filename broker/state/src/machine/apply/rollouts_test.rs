@@ -4,10 +4,10 @@ use bytes::Bytes;
 use proto::v2::FilterExpression;
 use proto::{QueueId, QueueOffset};
 
-use super::script::{Script, commit, group, reset, topic};
+use super::script::{Script, commit, group, pick, pop, reset, topic};
 use crate::machine::rollouts::SetAsideAction::{self, Add, Remove, Resend};
-use crate::machine::rollouts::{PutFilters, UpdateSetAside};
-use crate::machine::{Command, DeleteGroup, DeleteTopic, Expire, ResetTo};
+use crate::machine::rollouts::{FilterStatus, PutFilters, PutRollout, UpdateSetAside};
+use crate::machine::{Command, DeleteGroup, DeleteTopic, Expire, Pick, PopInRollout, ResetTo};
 
 const QUEUE: QueueId = QueueId(0);
 
@@ -17,9 +17,26 @@ fn update(action: SetAsideAction, offsets: &[u64]) -> Command {
     Command::UpdateSetAside(update)
 }
 
-fn put_filters(tags: &[&str]) -> Command {
+fn filters(tags: &[&str]) -> PutFilters {
     let filters = tags.iter().map(|tag| FilterExpression { r#type: 1, expression: (*tag).into() });
-    Command::PutFilters(PutFilters { group: group(), topic: topic(), filters: filters.collect() })
+    PutFilters { group: group(), topic: topic(), filters: filters.collect() }
+}
+
+fn put_filters(tags: &[&str]) -> Command {
+    Command::PutFilters(filters(tags))
+}
+
+/// An orderly consumer group, whose members have left the first filter.
+fn put_rollout(tags: &[&str]) -> Command {
+    let mut command = PutRollout::from(filters(tags));
+    command.list.has_locked = true;
+    command.list.filters[0].1 = FilterStatus::Departed;
+    Command::PutRollout(command)
+}
+
+fn pop_in_rollout(picks: Vec<Pick>, offsets: &[u64]) -> Command {
+    let set_aside = [(QUEUE, offsets.iter().copied().map(QueueOffset).collect())].into();
+    Command::PopInRollout(Box::new(PopInRollout { pop: pop("w", picks), set_aside }))
 }
 
 /// The consumer group has passed 300 messages, and has set aside four in three pages.
@@ -39,9 +56,15 @@ fn set_aside(script: &Script) -> Vec<u64> {
 fn the_commands_keep_their_bytes() {
     let text = |name: &str| [&[0, u8::try_from(name.len()).unwrap()], name.as_bytes()].concat();
     let names = [text(group().as_str()), text(topic().as_str())].concat();
-    let cases: [(Command, u8, &[u8]); 2] = [
+    let cases: [(Command, u8, &[u8]); 4] = [
         (put_filters(&["a"]), 201, b"\0\x01\x01\0\0\0\x01a"),
         (update(Resend, &[258]), 202, b"\0\0\0\0\x02\0\x01\0\0\0\0\0\0\x01\x02"),
+        (put_rollout(&["a"]), 220, b"\0\x01\x01\0\0\0\x01a\x01\x01"),
+        (
+            pop_in_rollout(Vec::new(), &[258]),
+            221,
+            b"\0\x01w\0\0\0\0\0\0\0\xea\x60\0\0\0\x01\0\0\0\0\0\x01\0\0\0\0\0\0\x01\x02",
+        ),
     ];
 
     for (command, tag, rest) in cases {
@@ -89,4 +112,28 @@ fn only_expiry_a_skip_and_a_deletion_remove_them() {
         script.execute(command.clone());
         assert_eq!(set_aside(&script.restarted()), left, "{command:?}");
     }
+}
+
+#[test]
+fn the_statuses_and_the_order_last_until_the_next_list() {
+    let mut script = script();
+    script.execute(put_rollout(&["a", "b"]));
+
+    let mut script = script.restarted();
+    let recorded = script.state.rollout_filters(&group(), &topic()).unwrap();
+    assert_eq!(Vec::from_iter(recorded.awaited().map(ToString::to_string)), ["b"]);
+    assert!(script.state.is_ordered_in_rollout(&group(), &topic()));
+
+    script.execute(put_filters(&[]));
+    assert!(!script.restarted().state.is_ordered_in_rollout(&group(), &topic()));
+}
+
+#[test]
+fn a_pop_sets_aside_only_the_messages_that_it_passes() {
+    let mut script = Script::with_messages(10);
+    script.pops_range(0..2);
+
+    script.execute(pop_in_rollout(vec![pick(0, 0..6, &[3])], &[1, 2, 3, 5, 6]));
+    script.execute(pop_in_rollout(vec![pick(0, 8..10, &[])], &[9]));
+    assert_eq!(set_aside(&script.restarted()), [2, 5]);
 }

@@ -31,10 +31,10 @@ use crate::machine::offsets::{CommitOffset, FollowReset, ResetOffsets};
 use crate::machine::placement::commands::{
     ConfirmPlacement, ExpireKeys, FinishHandover, KeyedSend, PlacedSend, RecordPurge, Sends,
 };
-use crate::machine::pop::{Pop, PopFifo};
+use crate::machine::pop::{Pop, PopFifo, PopInRollout};
 use crate::machine::queues::{Append, AppendManyKeys};
 use crate::machine::retention::{Expire, Relocate};
-use crate::machine::rollouts::{PutFilters, UpdateSetAside};
+use crate::machine::rollouts::{PutFilters, PutRollout, UpdateSetAside};
 use crate::machine::state::State;
 use crate::machine::subscriptions::{
     Ack, ChangeInvisible, ConfirmDeliveries, Release, Renew, Requeue,
@@ -220,7 +220,7 @@ commands! {
             s.catalog.put_agreed_limits(&mut s.core, c);
         DropTimers(DropTimers): tag 195, level 10 => s.timer_applier().drop_timers(&c)?;
         AdmitReader(AdmitReader): tag 198, level 10 => s.admit_reader(c);
-        PutFilters(PutFilters): tag 201, level 10 => s.put_filters(c);
+        PutFilters(PutFilters): tag 201, level 10 => s.put_rollout(c.into());
         UpdateSetAside(UpdateSetAside): tag 202, level 10 => s.update_set_aside(at, c)?;
         ResumeHistory(ResumeHistory): tag 203, level 10 => s.resume_history(c);
         PutWildcardGroup(PutWildcardGroup): tag 210, level 10 => s
@@ -228,6 +228,8 @@ commands! {
             .put_group_spec(&mut s.core, *c.spec, Some(c.wildcard))
             .unwrap_or_else(Outcome::Rejected);
         RecordDeletion(RecordDeletion): tag 211, level 10 => s.record_deletion(c)?;
+        PutRollout(PutRollout): tag 220, level 11 => s.put_rollout(c);
+        PopInRollout(Box<PopInRollout>): tag 221, level 11 => s.pop_in_rollout(at, &c)?;
     }
 }
 

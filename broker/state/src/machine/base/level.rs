@@ -100,6 +100,9 @@ pub const TRACES: u32 = proto::internal::trace::LEVEL;
 /// From this level on, lifted quotas and missed deletions are recorded, so that others catch up.
 pub const CATCH_UP: u32 = proto::internal::spec::CATCH_UP_LEVEL;
 
+/// From this level on, a rollout records its order, and a pop sets messages aside without a delivery.
+pub const ORDERED_ROLLOUTS: u32 = 11;
+
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {

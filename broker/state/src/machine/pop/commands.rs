@@ -1,4 +1,6 @@
-//! The command that delivers messages in any order.
+//! The commands that deliver messages in any order.
+
+use std::collections::BTreeMap;
 
 use bytes::{BufMut, BytesMut};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
@@ -64,6 +66,42 @@ impl Encoding for Pop {
 
     fn work(&self) -> usize {
         self.picks.iter().map(|p| 1 + p.fresh.len() + p.again.len()).sum()
+    }
+}
+
+/// Offsets, by queue.
+pub type OffsetsByQueue = BTreeMap<QueueId, Vec<QueueOffset>>;
+
+/// A [`Pop`] that sets some of the messages which it passes aside, for another member of a rollout.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PopInRollout {
+    pub pop: Pop,
+    /// Only the offsets that the pop passes without a delivery count.
+    pub set_aside: OffsetsByQueue,
+}
+
+impl Encoding for Box<PopInRollout> {
+    fn encode(&self, out: &mut BytesMut) {
+        self.pop.encode(out);
+
+        out.put_u16(count_u16(self.set_aside.len()));
+        for (queue, offsets) in &self.set_aside {
+            out.put_u32(queue.0);
+            out.put_u16(count_u16(offsets.len()));
+            for offset in offsets {
+                out.put_u64(offset.0);
+            }
+        }
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let pop = Pop::decode(input)?;
+        let queues = input.list(6, |input| Ok((input.queue()?, input.list(8, Input::offset)?)))?;
+        Ok(Box::new(PopInRollout { pop, set_aside: queues.into_iter().collect() }))
+    }
+
+    fn work(&self) -> usize {
+        self.pop.work() + self.set_aside.values().map(Vec::len).sum::<usize>()
     }
 }
 

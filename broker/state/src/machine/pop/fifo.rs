@@ -205,10 +205,13 @@ impl PopApplier<'_> {
         pick: &FifoPick,
         taken: &mut Taken,
     ) -> Vec<Grant> {
-        let Some((fresh, end)) = self.advance(to, pick.queue, pick.from..pick.to, |range| {
+        let select = |range: &std::ops::Range<QueueOffset>| {
             let new = pick.fresh.iter().filter(|fresh| range.contains(&fresh.offset));
             new.copied().map(|fresh| (fresh.offset, fresh)).collect()
-        }) else {
+        };
+        let evaluated = pick.from..pick.to;
+        let Some((fresh, end)) = self.advance(to, pick.queue, evaluated, &mut Vec::new(), select)
+        else {
             return vec![];
         };
         assert!(fresh.iter().all(|(offset, _)| *offset < end), "below the progress");

@@ -5,7 +5,7 @@ mod fifo;
 pub mod fifo_commands;
 mod unordered;
 
-pub(crate) use commands::Pop;
+pub(crate) use commands::{Pop, PopInRollout};
 pub(crate) use fifo_commands::PopFifo;
 
 use crate::machine::base::Core;

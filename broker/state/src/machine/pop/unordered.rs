@@ -1,12 +1,12 @@
 //! Applies `Pop`: delivers messages to a client.
 
-use std::{ops::Range, time::Duration};
+use std::{collections::BTreeSet, ops::Range, time::Duration};
 
 use commitlog::Bug;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use super::PopApplier;
-use super::commands::{Pick, Pop};
+use super::commands::{OffsetsByQueue, Pick, Pop};
 use crate::machine::base::trace::{Kind, Subject};
 use crate::machine::base::{ApplyContext, Effect, Granted, Outcome, Rejection};
 use crate::machine::queues::QueueEntry;
@@ -35,22 +35,38 @@ pub(crate) struct Receiver {
 
 impl PopApplier<'_> {
     pub(crate) fn pop(&mut self, at: ApplyContext, c: &Pop) -> Result<Outcome, store::Error> {
+        Ok(self.pop_in_rollout(at, c, &OffsetsByQueue::new())?.0)
+    }
+
+    /// Also returns those of `for_others` that the pop has passed. The caller sets them aside.
+    pub(crate) fn pop_in_rollout(
+        &mut self,
+        at: ApplyContext,
+        c: &Pop,
+        for_others: &OffsetsByQueue,
+    ) -> Result<(Outcome, OffsetsByQueue), store::Error> {
+        let mut passed = OffsetsByQueue::new();
         let accepted = self.readable(c).and_then(|topic| Ok((topic, self.enabled(&c.group)?)));
         let (topic, group) = match accepted {
             Ok(ids) => ids,
-            Err(rejection) => return Ok(Outcome::Rejected(rejection)),
+            Err(rejection) => return Ok((Outcome::Rejected(rejection), passed)),
         };
         if self.catalog.groups.config(group).fifo {
             // The group became FIFO after this unordered pop was proposed.
-            return Ok(Outcome::Popped { granted: vec![] });
+            return Ok((Outcome::Popped { granted: vec![] }, passed));
         }
+
         let due = at.stamp.plus(Duration::from_millis(c.invisible_ms));
         let client = self.subscriptions.pin_client(&c.client);
         let receiver = Receiver { group, topic, client, auto_renew: c.auto_renew, due };
         let mut granted = Vec::new();
         for pick in &c.picks {
             let mut grants = self.deliver_again(at, receiver, c, pick)?;
-            grants.extend(self.deliver_fresh(at, receiver, pick));
+            let mut set_aside = for_others.get(&pick.queue).cloned().unwrap_or_default();
+            grants.extend(self.deliver_fresh(at, receiver, pick, &mut set_aside));
+            if !set_aside.is_empty() {
+                passed.entry(pick.queue).or_default().append(&mut set_aside);
+            }
             if grants.is_empty() {
                 continue;
             }
@@ -63,7 +79,7 @@ impl PopApplier<'_> {
             });
         }
         self.subscriptions.unpin_client(client);
-        Ok(Outcome::Popped { granted })
+        Ok((Outcome::Popped { granted }, passed))
     }
 
     /// Validates the topic and every pick, and returns the topic id.
@@ -141,13 +157,23 @@ impl PopApplier<'_> {
     }
 
     /// Delivers messages that are new to the consumer group, and advances its progress over the
-    /// evaluated range.
-    fn deliver_fresh(&mut self, at: ApplyContext, to: Receiver, pick: &Pick) -> Vec<Grant> {
-        let Some((offsets, _)) = self.advance(to, pick.queue, pick.from..pick.to, |range| {
+    /// evaluated range. Leaves in `set_aside` the messages that it has passed.
+    fn deliver_fresh(
+        &mut self,
+        at: ApplyContext,
+        to: Receiver,
+        pick: &Pick,
+        set_aside: &mut Vec<QueueOffset>,
+    ) -> Vec<Grant> {
+        let select = |range: &Range<QueueOffset>| {
             pick.fresh.iter().copied().filter(|o| range.contains(o)).map(|o| (o, ())).collect()
-        }) else {
+        };
+        let Some((offsets, _)) =
+            self.advance(to, pick.queue, pick.from..pick.to, set_aside, select)
+        else {
             return vec![];
         };
+
         let offsets: Vec<_> = offsets.into_iter().map(|(offset, ())| offset).collect();
         self.subscriptions.put_fresh(
             (to.group, to.topic, pick.queue),
@@ -168,12 +194,14 @@ impl PopApplier<'_> {
 
     /// Advances the group's progress over the evaluated range, as far as in-flight capacity allows.
     /// Returns the messages that `fresh` selects from the newly covered offsets, and the new
-    /// progress. `None` if the range has no new offsets.
+    /// progress. `None` if the range has no new offsets. Leaves in `set_aside` the messages that it
+    /// has passed.
     pub(crate) fn advance<T>(
         &mut self,
         to: Receiver,
         queue: QueueId,
         evaluated: Range<QueueOffset>,
+        set_aside: &mut Vec<QueueOffset>,
         fresh: impl FnOnce(&Range<QueueOffset>) -> Vec<(QueueOffset, T)>,
     ) -> Option<(Vec<(QueueOffset, T)>, QueueOffset)> {
         let head = self.catalog.topics.get(to.topic).head(queue).expect("the queue was checked");
@@ -181,32 +209,39 @@ impl PopApplier<'_> {
         let end = evaluated.end.min(head.max);
         // Offsets between `next` and `from` were not evaluated: skipping them would lose messages.
         if next < evaluated.start || end <= next {
+            set_aside.clear();
             return None;
         }
-        let capacity = self.subscriptions.capacity(to.group, to.topic, queue);
+
+        let is_for_group = |offset: QueueOffset| {
+            let recipient = self.dead_letters.recipient((to.topic, queue, offset));
+            recipient.is_none_or(|only| only == to.group)
+        };
         let mut fresh = fresh(&(next..end));
-        fresh.retain(|(offset, _)| {
-            self.dead_letters
-                .recipient((to.topic, queue, *offset))
-                .is_none_or(|only| only == to.group)
-        });
+        fresh.retain(|(offset, _)| is_for_group(*offset));
+
         // The next pop resumes at the first message that exceeds the in-flight capacity.
+        let capacity = self.subscriptions.capacity(to.group, to.topic, queue);
         let end = fresh.get(capacity).map_or(end, |(offset, _)| *offset);
         fresh.truncate(capacity);
+
+        let is_taken = |offset| fresh.binary_search_by_key(&offset, |(taken, _)| *taken).is_ok();
+        set_aside.retain(|&offset| {
+            (next..end).contains(&offset) && is_for_group(offset) && !is_taken(offset)
+        });
+
         if next < end {
             self.subscriptions.set_next(to.group, to.topic, queue, end);
             let place = (to.group, to.topic, queue);
             progress::put(&mut self.core.batch, place, end);
 
             let taken = fresh.iter().map(|(offset, _)| *offset);
-            let skipped = || Subject::range_without(queue, next..end, taken);
-            self.subscriptions.trace_progress(
-                self.core,
-                self.catalog,
-                Kind::Filtered,
-                place,
-                skipped,
-            );
+            let kept = taken.chain(set_aside.iter().copied());
+            let filtered = || Subject::range_without(queue, next..end, BTreeSet::from_iter(kept));
+            let held = || Subject::entries(queue, set_aside.iter().copied());
+            let Self { subscriptions, core, catalog, .. } = self;
+            subscriptions.trace_progress(core, catalog, Kind::Filtered, place, filtered);
+            subscriptions.trace_progress(core, catalog, Kind::SetAside, place, held);
         }
         Some((fresh, end))
     }

@@ -4,7 +4,8 @@ use bytes::{BufMut, BytesMut};
 use proto::v2::FilterExpression;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::machine::base::codec::{count_u16, enum_byte, text};
+use super::filters::{FilterList, decode_expressions, encode_expressions};
+use crate::machine::base::codec::{count_u16, text};
 use crate::machine::base::{DecodeError, Encoding, Input};
 
 /// Replaces the recorded filters of a subscription. An empty list ends its rollout. Returns `Done`.
@@ -25,36 +26,45 @@ impl Encoding for PutFilters {
     fn encode(&self, out: &mut BytesMut) {
         text(out, self.group.as_str());
         text(out, self.topic.as_str());
-        encode_filters(out, &self.filters);
+        encode_expressions(out, &self.filters);
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         Ok(Self {
             group: input.name("consumer group")?,
             topic: input.name("topic")?,
-            filters: decode_filters(input)?,
+            filters: decode_expressions(input)?,
         })
     }
 }
 
-pub(super) fn encode_filters(out: &mut BytesMut, filters: &[FilterExpression]) {
-    out.put_u16(count_u16(filters.len()));
-    for filter in filters {
-        out.put_u8(enum_byte(filter.r#type));
-        out.put_u32(u32::try_from(filter.expression.len()).expect("filters are bounded"));
-        out.put_slice(filter.expression.as_bytes());
+/// Like [`PutFilters`], with the status of each filter and the order. Returns `Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PutRollout {
+    pub group: ConsumerGroup,
+    pub topic: Topic,
+    pub list: FilterList,
+}
+
+impl From<PutFilters> for PutRollout {
+    fn from(PutFilters { group, topic, filters }: PutFilters) -> Self {
+        Self { group, topic, list: FilterList::awaited(filters) }
     }
 }
 
-pub(super) fn decode_filters(input: &mut Input) -> Result<Vec<FilterExpression>, DecodeError> {
-    input.list(5, |input| {
-        let kind = input.u8()?;
-        let len = input.u32()?;
-        let bytes = input.take(len as usize)?;
-        let expression = String::from_utf8(bytes.into())
-            .map_err(|_| DecodeError::NotText { field: "filter" })?;
-        Ok(FilterExpression { r#type: kind.into(), expression })
-    })
+impl Encoding for PutRollout {
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.group.as_str());
+        text(out, self.topic.as_str());
+        encode_expressions(out, &self.list.expressions());
+        self.list.encode_statuses(out);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let mut command = Self::from(PutFilters::decode(input)?);
+        command.list.decode_statuses(input)?;
+        Ok(command)
+    }
 }
 
 /// Changes which messages of a queue are set aside for a consumer group. Returns `Done`.

@@ -3,6 +3,7 @@
 //! ```text
 //! key    54 | topic id 4 | length 2 | consumer group
 //! value  count 2 | for each filter: type 1 | length 4 | expression
+//!        and from level 11 on, unless all are 0: has locked 1 | for each filter: status 1
 //!
 //! key    55 | topic id 4 | length 2 | consumer group | queue 4 | page number 8
 //! value  a bit for each of the page's 128 offsets that is set aside 16
@@ -12,23 +13,22 @@
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use proto::v2::FilterExpression;
 use proto::{ConsumerGroup, QueueId};
 
-use super::commands::{decode_filters, encode_filters};
+use super::filters::{FilterList, decode_expressions, encode_expressions};
 use super::offset_set::Page;
 use crate::machine::base::Input;
 use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
 pub(super) enum Record {
-    Filters(Vec<FilterExpression>),
+    Filters(FilterList),
     Page { queue: QueueId, number: u64, page: Page },
 }
 
 /// Deletes the record if it is empty.
 pub(super) fn put(batch: &mut Batch, topic: TopicId, group: &ConsumerGroup, record: &Record) {
     let (prefix, is_empty) = match record {
-        Record::Filters(filters) => (prefix::ROLLOUT_FILTERS, filters.is_empty()),
+        Record::Filters(list) => (prefix::ROLLOUT_FILTERS, list.filters.is_empty()),
         Record::Page { page, .. } => (prefix::SET_ASIDE, *page == 0),
     };
     let mut key = vec![prefix];
@@ -37,7 +37,12 @@ pub(super) fn put(batch: &mut Batch, topic: TopicId, group: &ConsumerGroup, reco
 
     let mut value = BytesMut::new();
     match record {
-        Record::Filters(filters) => encode_filters(&mut value, filters),
+        Record::Filters(list) => {
+            encode_expressions(&mut value, &list.expressions());
+            if !list.is_plain() {
+                list.encode_statuses(&mut value);
+            }
+        }
         Record::Page { queue, number, page } => {
             key.put_u32(queue.0);
             key.put_u64(*number);
@@ -72,7 +77,12 @@ fn parse(mut key: &[u8], mut value: &[u8]) -> Option<(TopicId, ConsumerGroup, Re
     let group = store::text::name(&mut key).ok()?;
 
     let record = if prefix == prefix::ROLLOUT_FILTERS {
-        Record::Filters(decode_filters(&mut Input(Bytes::copy_from_slice(value))).ok()?)
+        let mut input = Input(Bytes::copy_from_slice(value));
+        let mut list = FilterList::awaited(decode_expressions(&mut input).ok()?);
+        if input.0.has_remaining() {
+            list.decode_statuses(&mut input).ok()?;
+        }
+        Record::Filters(list)
     } else {
         Record::Page {
             queue: QueueId(key.try_get_u32().ok()?),

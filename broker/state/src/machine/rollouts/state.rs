@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::v2::FilterExpression;
-use proto::{ConsumerGroup, Filter, QueueId, QueueOffset, TagFilter};
+use proto::{ConsumerGroup, QueueId, QueueOffset};
 
+use super::filters::{FilterList, RolloutFilters};
 use super::keys::{self, Record};
 use super::offset_set::{OffsetSet, Page, locate};
 use crate::machine::base::hasher::DigestHasher;
@@ -20,9 +20,8 @@ pub struct Rollouts {
 
 #[derive(Debug, Default)]
 pub struct Rollout {
-    expressions: Vec<FilterExpression>,
-    /// The parsed expressions, oldest first. An invalid one matches every message.
-    pub(crate) filters: Arc<[Filter]>,
+    list: FilterList,
+    pub(crate) parsed: Arc<RolloutFilters>,
     /// No set is empty, and all its messages are retained.
     pub set_aside: BTreeMap<QueueId, OffsetSet>,
 }
@@ -125,8 +124,16 @@ impl Rollouts {
     pub(crate) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
         for (topic, group, rollout) in self.iter() {
             fold = fold.word(topic.0.into()).bytes(group.as_str().as_bytes());
-            for filter in &rollout.expressions {
+            for (filter, _) in &rollout.list.filters {
                 fold = fold.bytes(&filter.r#type.to_be_bytes()).bytes(filter.expression.as_bytes());
+            }
+
+            // The digest of a plain list is that of feature level 10.
+            if !rollout.list.is_plain() {
+                fold = fold.word(rollout.list.has_locked.into());
+                for (_, status) in &rollout.list.filters {
+                    fold = fold.word(*status as u64);
+                }
             }
 
             for (queue, offsets) in &rollout.set_aside {
@@ -146,9 +153,9 @@ impl Rollouts {
         let groups = self.by_topic.entry(topic).or_default();
         let rollout = groups.entry(group.clone()).or_default();
         match record {
-            Record::Filters(expressions) => {
-                rollout.filters = expressions.iter().map(parse_or_match_all).collect();
-                rollout.expressions = expressions;
+            Record::Filters(list) => {
+                rollout.parsed = Arc::new(list.parse());
+                rollout.list = list;
             }
             Record::Page { queue, number, page } => {
                 let offsets = rollout.set_aside.entry(queue).or_default();
@@ -159,7 +166,7 @@ impl Rollouts {
             }
         }
 
-        if rollout.expressions.is_empty() && rollout.set_aside.is_empty() {
+        if rollout.list.filters.is_empty() && rollout.set_aside.is_empty() {
             groups.remove(group);
             self.by_group.remove(&(group.clone(), topic));
         } else {
@@ -171,10 +178,6 @@ impl Rollouts {
     }
 }
 
-fn parse_or_match_all(expression: &FilterExpression) -> Filter {
-    Filter::from_expression(Some(expression)).unwrap_or(Filter::Tags(TagFilter::ALL))
-}
-
 /// Changes one rollout, in memory and in the store.
 pub(crate) struct RolloutEditor<'a> {
     rollouts: &'a mut Rollouts,
@@ -184,8 +187,10 @@ pub(crate) struct RolloutEditor<'a> {
 }
 
 impl RolloutEditor<'_> {
-    pub(crate) fn put_filters(&mut self, filters: Vec<FilterExpression>) {
-        self.put(Record::Filters(filters));
+    pub(crate) fn put_filters(&mut self, mut list: FilterList) {
+        // An empty list is not stored.
+        list.has_locked &= !list.filters.is_empty();
+        self.put(Record::Filters(list));
     }
 
     pub(crate) fn add(&mut self, queue: QueueId, offsets: &[QueueOffset]) {
@@ -204,7 +209,7 @@ impl RolloutEditor<'_> {
     }
 
     fn clear(&mut self) {
-        self.put_filters(Vec::new());
+        self.put_filters(FilterList::default());
 
         let Some(rollout) = self.rollout() else { return };
         let queues: Vec<QueueId> = rollout.set_aside.keys().copied().collect();

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use proto::{ConsumerGroup, Filter, QueueId, QueueOffset, Topic};
+use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::machine::rollouts::{OffsetSet, Rollout};
+use crate::machine::rollouts::{OffsetSet, Rollout, RolloutFilters};
 use crate::machine::state::State;
 
 impl State {
@@ -18,9 +18,20 @@ impl State {
 
     /// The recorded filters; `None` while the members agree. Lite subscriptions have no rollouts.
     #[doc(hidden)]
-    pub fn rollout_filters(&self, group: &ConsumerGroup, topic: &Topic) -> Option<&Arc<[Filter]>> {
-        let filters = &self.rollout(group, topic)?.filters;
-        (!filters.is_empty() && self.bound_topic(group) != Some(topic)).then_some(filters)
+    pub fn rollout_filters(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+    ) -> Option<&Arc<RolloutFilters>> {
+        let recorded = &self.rollout(group, topic)?.parsed;
+        (!recorded.filters.is_empty() && self.bound_topic(group) != Some(topic)).then_some(recorded)
+    }
+
+    /// Whether the consumer group is ordered, or has been since its rollout began.
+    #[doc(hidden)]
+    pub fn is_ordered_in_rollout(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+        self.is_ordered_group(group, topic)
+            || self.rollout_filters(group, topic).is_some_and(|recorded| recorded.has_locked)
     }
 
     #[doc(hidden)]

@@ -33,6 +33,7 @@ const CHANGES: &[&str] = &[
     "PutTopic",
     "RedriveDeadLetters",
     "ReleaseHandover",
+    "ReleaseRollout",
     "ResendDeadLetters",
     "ResendMessage",
     "ResetOffsets",

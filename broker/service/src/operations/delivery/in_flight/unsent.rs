@@ -93,7 +93,7 @@ impl DeliveryOps {
         let key = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
         let Some(filters) = self.rollouts.recorded(&key) else { return Ok(false) };
 
-        let interests = Interests::new(Some(&poll.filter), &filters);
+        let interests = Interests::new(Some(&poll.filter), Some(&filters));
         let message = self.messages.as_filtered(stored)?;
         Ok(self.messages.wanted_by(&interests, &message) != WantedBy::Nobody)
     }

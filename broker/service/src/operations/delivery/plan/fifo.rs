@@ -4,6 +4,7 @@
 //! messages that are not blocked, queue by queue. A queue with a proposal in flight is skipped
 //! until the outcome is known. Uses no clock and no lock.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 
@@ -13,7 +14,7 @@ use proto::{QueueId, QueueOffset, Timestamp};
 use super::message_groups::MessageGroupCache;
 use super::unordered::{Entry, HIGHEST_FIRST, MAX_QUEUES_PER_COMMAND, PickRequest, Plan, Queues};
 use crate::machine::{DueDelivery, FifoFresh, FifoPick, FifoRedelivery, MessageRef, PopFifo};
-use crate::operations::delivery::pop::filter_state::Verdict;
+use crate::operations::delivery::pop::filter_state::{FilterState, Verdict};
 use crate::operations::delivery::pop::reservations::{QueueReservation, ReservedOffsets};
 use crate::replica::Error;
 
@@ -35,12 +36,22 @@ pub(crate) struct DueBlock {
     pub(crate) complete: bool,
 }
 
+/// Whether a call leaves the block that begins with this entry to another member.
+pub(crate) type LeavesBlock<'a> = dyn Fn(QueueId, &Entry) -> bool + 'a;
+
 /// The queues of one topic as seen by a FIFO consumer group.
 pub(crate) trait OrderedQueues: Queues {
     /// The first message of up to `most` blocks that are due at `now`, oldest first. A message
     /// without a block was delivered while the group was unordered, and is treated on its own.
-    /// `by_priority`, those of the highest queue come first.
-    fn ready(&self, now: Timestamp, most: usize, by_priority: bool) -> Vec<DueDelivery>;
+    /// `by_priority`, those of the highest queue come first. The blocks that `leaves` selects by their
+    /// first message do not count.
+    fn ready(
+        &self,
+        now: Timestamp,
+        most: usize,
+        by_priority: bool,
+        leaves: Option<&LeavesBlock<'_>>,
+    ) -> Vec<DueDelivery>;
     /// Up to `most` messages of a due block. Each costs a lookup, so callers should request no more
     /// than they can deliver.
     fn messages(&self, head: &DueDelivery, most: usize) -> Result<DueBlock, Error>;
@@ -111,6 +122,20 @@ pub(crate) struct OrderedPlan {
     passed: BTreeSet<(QueueId, u64)>,
     /// The messages that this plan has passed because they await a hand-over.
     awaiting_handover: usize,
+    /// The redeliveries that this plan takes only to acknowledge them, since no filter wants them.
+    unwanted: usize,
+    /// The first message of each queue that waits for another member.
+    pub(crate) waits: Waits,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Waits(pub(crate) BTreeMap<QueueId, QueueOffset>);
+
+impl Waits {
+    fn add(&mut self, queue: QueueId, offset: QueueOffset) {
+        let first = self.0.entry(queue).or_insert(offset);
+        *first = offset.min(*first);
+    }
 }
 
 /// Maximum entries scanned per queue for messages that are not blocked.
@@ -121,6 +146,8 @@ const MIN_DEFERRED_RUN: u64 = 256;
 const MAX_READS_PER_ROUND: usize = 64;
 /// Maximum blocks redelivered per command.
 const MAX_REDELIVERED_BLOCKS: usize = 256;
+/// Maximum redeliveries per command that no filter wants, and that take no room in the batch.
+const MAX_UNWANTED: usize = 1024;
 
 const _: () = assert!(MAX_QUEUES_PER_COMMAND + MAX_REDELIVERED_BLOCKS <= PopFifo::MAX_PICKS);
 
@@ -133,7 +160,7 @@ pub(crate) fn plan_in_order(
 ) -> Result<OrderedPlan, Error> {
     let mut plan = OrderedPlan::default();
     plan.plan.by_priority = pick_request.first == HIGHEST_FIRST;
-    let due = queues.ready(pick_request.now, MAX_REDELIVERED_BLOCKS, plan.plan.by_priority);
+    let due = plan.find_due(queues, inspected, pick_request);
     let mut due = due.into_iter().peekable();
     // A retry keeps its priority, so it waits for the new messages of higher queues.
     let mut take_due = |plan: &mut OrderedPlan, lowest: QueueId| {
@@ -141,7 +168,7 @@ pub(crate) fn plan_in_order(
             due.next_if(|head| !plan.plan.full && (!plan.plan.by_priority || head.queue >= lowest))
         {
             if !reserved.is_pending(head.queue) {
-                let ready = queues.messages(&head, pick_request.messages - plan.plan.messages)?;
+                let ready = plan.due_block(queues, &head, pick_request)?;
                 plan.take_ready(queues, &head, &ready, inspected, pick_request);
             }
         }
@@ -194,6 +221,65 @@ impl OrderedPlan {
         std::mem::take(&mut self.picks).into_values().collect()
     }
 
+    /// The due blocks, without those that wait for another member, however many these are.
+    fn find_due(
+        &mut self,
+        queues: &impl OrderedQueues,
+        inspected: &InspectedMessages<'_>,
+        pick_request: &PickRequest<'_>,
+    ) -> Vec<DueDelivery> {
+        let waits = RefCell::new(&mut self.waits);
+        let leaves = |queue: QueueId, first: &Entry| {
+            let is_for_other = inspected.is_for_other(first, pick_request) == Some(true);
+            if is_for_other {
+                waits.borrow_mut().add(queue, first.offset);
+            }
+            is_for_other
+        };
+
+        let is_rollout = inspected.for_others.is_some()
+            || matches!(pick_request.filter_state, FilterState::Rollout(_));
+        let leaves = is_rollout.then_some(&leaves as &LeavesBlock<'_>);
+        queues.ready(pick_request.now, MAX_REDELIVERED_BLOCKS, self.plan.by_priority, leaves)
+    }
+
+    /// As many messages of a due block as the plan may take. A block that has waited for a departed
+    /// filter can begin with many that nobody wants.
+    fn due_block(
+        &self,
+        queues: &impl OrderedQueues,
+        head: &DueDelivery,
+        pick_request: &PickRequest<'_>,
+    ) -> Result<DueBlock, Error> {
+        let room = pick_request.messages - self.plan.messages;
+        let block = queues.messages(head, room)?;
+
+        let are_all_unwanted =
+            block.messages.iter().all(|held| is_unwanted(&held.entry, pick_request));
+        if are_all_unwanted && !block.complete {
+            return queues.messages(head, room + MAX_UNWANTED - self.unwanted);
+        }
+        Ok(block)
+    }
+
+    /// Counts a redelivery, or returns false if it does not fit.
+    fn add_redelivery(
+        &mut self,
+        queue: QueueId,
+        entry: &Entry,
+        pick_request: &PickRequest<'_>,
+    ) -> bool {
+        let bytes = self.plan.bytes + u64::from(entry.len);
+        let has_room = self.unwanted < MAX_UNWANTED && bytes < pick_request.bytes;
+        if !has_room || !is_unwanted(entry, pick_request) {
+            return self.plan.add(queue, entry, pick_request);
+        }
+
+        self.unwanted += 1;
+        self.plan.bytes = bytes;
+        true
+    }
+
     fn take_ready(
         &mut self,
         queues: &impl OrderedQueues,
@@ -228,7 +314,8 @@ impl OrderedPlan {
                 }
             }
             // Only the first becomes a dead letter; the following ones are delivered.
-            if (number > 0 || !held.exhausted) && !self.plan.add(queue, &held.entry, pick_request) {
+            let is_delivered = number > 0 || !held.exhausted;
+            if is_delivered && !self.add_redelivery(queue, &held.entry, pick_request) {
                 return;
             }
             let BlockMessage { entry, delivery, .. } = *held;
@@ -278,8 +365,11 @@ impl OrderedPlan {
             if awaits_handover && self.awaiting_handover > queues.handover_room() {
                 break;
             }
-            let must_wait =
-                awaits_handover || inspected.is_for_other(&entry, pick_request) == Some(true);
+            let is_for_other = inspected.is_for_other(&entry, pick_request) == Some(true);
+            if is_for_other {
+                self.waits.add(queue, entry.offset);
+            }
+            let must_wait = awaits_handover || is_for_other;
             if !wanted {
                 if passed.is_empty() {
                     to = entry.offset.next();
@@ -340,13 +430,16 @@ impl OrderedPlan {
     }
 }
 
+fn is_unwanted(entry: &Entry, pick_request: &PickRequest<'_>) -> bool {
+    pick_request.filter_state.verdict(entry.position, entry.tag_hash) == Verdict::Unwanted
+}
+
 #[cfg(test)]
 mod tests {
     use std::{cell::Cell, sync::Arc};
 
     use super::*;
     use crate::operations::delivery::plan::unordered;
-    use crate::operations::delivery::pop::filter_state::FilterState;
     use crate::operations::delivery::pop::reservations::ReservationTable;
 
     /// One queue. A message's block is its tag hash, and all messages count as read.
@@ -400,7 +493,13 @@ mod tests {
     }
 
     impl OrderedQueues for Fake {
-        fn ready(&self, _: Timestamp, _: usize, _: bool) -> Vec<DueDelivery> {
+        fn ready(
+            &self,
+            _: Timestamp,
+            _: usize,
+            _: bool,
+            _: Option<&LeavesBlock<'_>>,
+        ) -> Vec<DueDelivery> {
             self.ready.iter().map(|(head, _)| *head).collect()
         }
 

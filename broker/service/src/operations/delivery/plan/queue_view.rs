@@ -7,7 +7,7 @@ use std::time::Duration;
 use commitlog::Bug;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use super::fifo::{BlockMessage, DueBlock, OrderedQueues};
+use super::fifo::{BlockMessage, DueBlock, LeavesBlock, OrderedQueues};
 use super::redeliveries::{Readiness, Search, Sweeps};
 use super::skipped::Skipped;
 use super::unordered::{Entry, HIGHEST_FIRST, Overdue, Queues};
@@ -58,6 +58,10 @@ impl Queues for QueueView<'_> {
         self.skipped.end(queue, from)
     }
 
+    fn sets_aside_in_pop(&self) -> bool {
+        self.state.level() >= level::ORDERED_ROLLOUTS
+    }
+
     fn entries(&self, queue: QueueId, from: QueueOffset, most: usize) -> Result<Vec<Entry>, Error> {
         let found = self.scan(queue, from, most)?;
         if let Some(key) = self.state.offloaded(self.topic, queue, from) {
@@ -83,7 +87,7 @@ impl Queues for QueueView<'_> {
     ) -> Result<Vec<Overdue>, Error> {
         let mut overdue = Vec::new();
         let early = Duration::from_millis(if Bug::B16.is_injected() { 500 } else { 0 });
-        for due in self.ready(now.plus(early), most, by_priority) {
+        for due in self.ready(now.plus(early), most, by_priority, None) {
             if !self.awaits_dead_letter(&due)
                 && let Some(entry) = self.scan(due.queue, due.offset, 1)?.pop()
             {
@@ -97,9 +101,15 @@ impl Queues for QueueView<'_> {
 }
 
 impl OrderedQueues for QueueView<'_> {
-    fn ready(&self, now: Timestamp, most: usize, by_priority: bool) -> Vec<DueDelivery> {
+    fn ready(
+        &self,
+        now: Timestamp,
+        most: usize,
+        by_priority: bool,
+        leaves: Option<&LeavesBlock<'_>>,
+    ) -> Vec<DueDelivery> {
         let Self { state, group, topic, .. } = *self;
-        let readiness = &|due: &DueDelivery| self.readiness(due);
+        let readiness = &|due: &DueDelivery| self.readiness(due, leaves);
         let found =
             Search { state, group, topic, now, most, by_priority, readiness }.run(self.sweeps);
 
@@ -161,11 +171,19 @@ impl QueueView<'_> {
         }
     }
 
-    fn readiness(&self, due: &DueDelivery) -> Readiness {
+    fn readiness(&self, due: &DueDelivery, leaves: Option<&LeavesBlock<'_>>) -> Readiness {
+        // The planner reads a ready message again, and reports the error if there is one.
+        let is_left = |leaves: &LeavesBlock<'_>| {
+            let first = self.scan(due.queue, due.offset, 1).unwrap_or_default();
+            first.first().is_some_and(|entry| leaves(due.queue, &Entry::of(entry)))
+        };
+
         if self.is_unreadable(due) {
-            Readiness::Unreadable
+            Readiness::Unavailable
         } else if self.is_deferred_for_handover(due) {
             Readiness::Deferred
+        } else if leaves.is_some_and(is_left) {
+            Readiness::Unavailable
         } else {
             Readiness::Ready
         }

@@ -1,9 +1,9 @@
-//! Finds the due redeliveries of a subscription, also behind many that cannot be read.
+//! Finds the due redeliveries of a subscription, also behind many that are unavailable.
 //!
-//! While tiered storage fails, its messages stay due, and others must pass them. A search holds the
-//! state's lock, so it passes only a window of them from the start of the list. It then reads one
-//! more window, where the subscription's last search stopped. The searches thus sweep the whole list
-//! together.
+//! Messages stay due while tiered storage fails, or while they wait for another member of an ordered
+//! rollout. Others must pass them. A search holds the state's lock, so it passes only a window of
+//! them from the start of the list. It then reads one more window, where the subscription's last
+//! search stopped. The searches thus sweep the whole list together.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -16,7 +16,7 @@ use crate::machine::{DueDelivery, DuePosition, State};
 use crate::operations::clients::Names;
 use crate::replica::SubscriptionKey;
 
-/// Maximum unreadable messages in a window.
+/// Maximum unavailable messages in a window.
 pub(super) const WINDOW: usize = 512;
 /// For this long after its start, a sweep stays where it finds messages. Later it moves on with each
 /// search, so that a steady flow in one place holds up no other.
@@ -29,7 +29,8 @@ pub(super) enum Readiness {
     Ready,
     /// It awaits a hand-over, which has its own limit on such messages.
     Deferred,
-    Unreadable,
+    /// It cannot be read, or only another member wants it.
+    Unavailable,
 }
 
 /// One plan's search.
@@ -144,16 +145,16 @@ impl Search<'_> {
 
     fn read<P>(&self, list: impl Iterator<Item = (P, DueDelivery)>, most: usize) -> Window<P> {
         let mut ready = Vec::new();
-        let mut unreadable = 0;
+        let mut unavailable = 0;
         for (position, due) in list {
-            if ready.len() == most || unreadable == WINDOW {
+            if ready.len() == most || unavailable == WINDOW {
                 return Window { ready, end: Some(position) };
             }
 
             match (self.readiness)(&due) {
                 Readiness::Ready => ready.push((position, due)),
                 Readiness::Deferred => {}
-                Readiness::Unreadable => unreadable += 1,
+                Readiness::Unavailable => unavailable += 1,
             }
         }
         Window { ready, end: None }

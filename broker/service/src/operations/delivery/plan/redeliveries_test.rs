@@ -76,7 +76,7 @@ impl Consumer {
         let readiness = |due: &DueDelivery| {
             examined.set(examined.get() + 1);
             let is_readable = self.readable.contains(&due.offset.0);
-            if is_readable { Readiness::Ready } else { Readiness::Unreadable }
+            if is_readable { Readiness::Ready } else { Readiness::Unavailable }
         };
 
         let search = Search {

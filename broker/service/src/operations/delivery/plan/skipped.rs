@@ -5,10 +5,11 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use proto::{Filter, QueueId, QueueOffset};
+use proto::{QueueId, QueueOffset};
 
 use super::misses::Misses;
 use super::unordered::MAX_QUEUES_PER_COMMAND;
+use crate::machine::rollouts::RolloutFilters;
 
 /// Thresholds for proposing skips: skipped messages per queue, and queues with skipped messages.
 /// A plan that stopped at its limit of queues must not wait, or the others would not be scanned.
@@ -21,7 +22,7 @@ pub(crate) struct Skipped {
     /// Version of the topics when the ranges were found.
     topics_version: u64,
     /// The filters of the rollout under which the ranges were found.
-    rollout: Option<Arc<[Filter]>>,
+    rollout: Option<Arc<RolloutFilters>>,
     /// The poll is about to end, so nothing is deferred.
     pub(crate) flush: bool,
     /// The messages that the last scan could not examine.
@@ -36,12 +37,12 @@ impl Skipped {
         }
     }
 
-    pub(crate) fn rollout(&self) -> Option<&Arc<[Filter]>> {
+    pub(crate) fn rollout(&self) -> Option<&Arc<RolloutFilters>> {
         self.rollout.as_ref()
     }
 
     /// Forgets the ranges if the filters have changed: a new member may want their messages.
-    pub(crate) fn set_rollout(&mut self, filters: Option<Arc<[Filter]>>) {
+    pub(crate) fn set_rollout(&mut self, filters: Option<Arc<RolloutFilters>>) {
         if self.rollout != filters {
             self.rollout = filters;
             self.ranges.clear();

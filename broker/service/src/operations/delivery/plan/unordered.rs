@@ -3,7 +3,7 @@
 //!
 //! Deliveries whose invisible duration has expired come first, oldest first, then new messages,
 //! queue by queue, until the batch is full. Messages that the filter rejects are part of the range
-//! and count as consumed. Uses no clock and no lock.
+//! and count as consumed, unless they are set aside for another member. Uses no clock and no lock.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -11,7 +11,7 @@ use std::ops::Range;
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp, limits::BULK_RECEIVE_BATCH};
 
-use crate::machine::{MessageRef, Pick, Pop, QueueEntry, Redelivery};
+use crate::machine::{MessageRef, OffsetsByQueue, Pick, Pop, QueueEntry, Redelivery};
 use crate::operations::delivery::pop::filter_state::{FilterState, Verdict};
 use crate::operations::delivery::pop::reservations::{QueueReservation, ReservedOffsets};
 use crate::replica::Error;
@@ -57,6 +57,10 @@ pub(crate) trait Queues {
     fn skipped_to(&self, _queue: QueueId, from: QueueOffset) -> QueueOffset {
         from
     }
+    /// Whether a pop can set a message aside without being granted it.
+    fn sets_aside_in_pop(&self) -> bool {
+        true
+    }
     /// Up to `most` entries starting at `from`.
     fn entries(&self, queue: QueueId, from: QueueOffset, most: usize) -> Result<Vec<Entry>, Error>;
     /// Up to `most` deliveries that expired at or before `now`, oldest first;
@@ -91,6 +95,8 @@ pub(crate) struct PickRequest<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     picks: BTreeMap<QueueId, Pick>,
+    /// The messages within the picks that only another member wants.
+    pub(crate) set_aside: OffsetsByQueue,
     pub(crate) messages: usize,
     pub(crate) bytes: u64,
     /// The batch reached its limit of messages or bytes.
@@ -109,6 +115,8 @@ pub(crate) struct Plan {
 
 /// Maximum entries scanned per queue and call. The next call continues after them.
 const MAX_ENTRIES_SCANNED: usize = 1024;
+/// A plan that sets this many messages aside scans no further queue.
+const MAX_SET_ASIDE: usize = 4096;
 /// Maximum queues from which one command takes new messages.
 pub(super) const MAX_QUEUES_PER_COMMAND: usize = 256;
 // A redelivery may add a queue.
@@ -136,6 +144,7 @@ pub(crate) fn plan(
         let from = reserved.fresh_from(queue, queues.next(queue));
         plan.take_fresh(queue, from, queues, pick_request)?;
         plan.more |= plan.picks.len() >= MAX_QUEUES_PER_COMMAND;
+        plan.more |= plan.set_aside.values().map(Vec::len).sum::<usize>() >= MAX_SET_ASIDE;
         if plan.more {
             return Ok(plan);
         }
@@ -161,7 +170,7 @@ impl Plan {
     /// The ranges of a plan that does nothing but skip filtered messages.
     pub(crate) fn only_skips(&self) -> Option<Vec<(QueueId, Range<QueueOffset>)>> {
         let skips = |pick: &Pick| {
-            (pick.fresh.is_empty() && pick.again.is_empty())
+            (pick.fresh.is_empty() && pick.again.is_empty() && self.set_aside.is_empty())
                 .then_some((pick.queue, pick.from..pick.to))
         };
         self.picks.values().map(skips).collect()
@@ -225,7 +234,10 @@ impl Plan {
             }
             match pick_request.filter_state.verdict(entry.position, entry.tag_hash) {
                 Verdict::Unwanted => (),
-                // Another member's message is granted too, and set aside when it is read.
+                Verdict::ForOtherMember if queues.sets_aside_in_pop() => {
+                    self.set_aside.entry(queue).or_default().push(entry.offset);
+                }
+                // Otherwise another member's message is granted, and set aside when it is read.
                 Verdict::Wanted | Verdict::ForOtherMember => {
                     if !self.add(queue, &entry, pick_request) {
                         break;
@@ -278,6 +290,7 @@ mod tests {
     use super::*;
     use crate::operations::delivery::pop::filter_state::Verdicts;
     use crate::operations::delivery::pop::reservations::ReservationTable;
+    use crate::operations::messages::WantedBy;
 
     /// Two queues of messages whose tag hash is their offset modulo 3.
     struct Fake {
@@ -388,7 +401,7 @@ mod tests {
     fn an_unfiltered_message_is_neither_delivered_nor_skipped() {
         let queues = Fake { lengths: [7, 0], next: [0, 0], overdue: Vec::new() };
         let mut verdicts = Verdicts::default();
-        [(0, true), (1, false), (3, true)]
+        [(0, WantedBy::Reader), (1, WantedBy::Nobody), (3, WantedBy::Reader)]
             .into_iter()
             .for_each(|(offset, wanted)| verdicts.add(LogOffset(1000 + offset), wanted));
         let pick_request =

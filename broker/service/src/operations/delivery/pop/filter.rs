@@ -95,9 +95,9 @@ fn read(
     let mut wanted = 0;
     for decoded in messages.view.decode_retained(topic, candidates)? {
         let (position, message) = decoded?;
-        let matches = messages.wanted_by(interests, &message) != WantedBy::Nobody;
-        verdicts.add(position, matches);
-        wanted += usize::from(matches);
+        let wanted_by = messages.wanted_by(interests, &message);
+        verdicts.add(position, wanted_by);
+        wanted += usize::from(wanted_by == WantedBy::Reader);
         if wanted == enough {
             break;
         }

@@ -34,11 +34,11 @@ pub(crate) enum Verdict {
 /// Results of an expression by log position, which keeps identifying a message even if its topic
 /// changes.
 #[derive(Debug, Default)]
-pub(crate) struct Verdicts(HashMap<LogOffset, bool>);
+pub(crate) struct Verdicts(HashMap<LogOffset, WantedBy>);
 
 impl Verdicts {
-    pub(crate) fn add(&mut self, message: LogOffset, wanted: bool) {
-        self.0.insert(message, wanted);
+    pub(crate) fn add(&mut self, message: LogOffset, wanted_by: WantedBy) {
+        self.0.insert(message, wanted_by);
     }
 }
 
@@ -56,18 +56,17 @@ impl<'a> FilterState<'a> {
 
     /// Whether the message at `position` with this tag hash matches.
     pub(crate) fn verdict(&self, position: LogOffset, tag_hash: u64) -> Verdict {
-        let wanted = match self {
-            Self::All => Some(true),
-            Self::Tags(hashes) => Some(hashes.contains(&tag_hash)),
-            Self::Rollout(interests) => match interests.by_tag(tag_hash) {
-                WantedBy::OtherMember => return Verdict::ForOtherMember,
-                wanted_by => Some(wanted_by == WantedBy::Reader),
-            },
+        let wanted_by = match self {
+            Self::All => Some(WantedBy::Reader),
+            Self::Tags(hashes) if hashes.contains(&tag_hash) => Some(WantedBy::Reader),
+            Self::Tags(_) => Some(WantedBy::Nobody),
+            Self::Rollout(interests) => Some(interests.by_tag(tag_hash)),
             Self::Evaluated(verdicts) => verdicts.0.get(&position).copied(),
         };
-        match wanted {
-            Some(true) => Verdict::Wanted,
-            Some(false) => Verdict::Unwanted,
+        match wanted_by {
+            Some(WantedBy::Reader) => Verdict::Wanted,
+            Some(WantedBy::OtherMember) => Verdict::ForOtherMember,
+            Some(WantedBy::Nobody) => Verdict::Unwanted,
             None => Verdict::Unknown,
         }
     }

@@ -10,13 +10,15 @@ use gateway_core::capacity::Lease;
 use proto::clock::millis;
 use proto::internal::ErrorChain;
 use proto::v2::{MessageType, Permission};
-use proto::{QueueId, limits};
+use proto::{Filter, QueueId, TagFilter, limits};
 
 use super::filter::is_prefiltered;
 use super::offloaded::TierWait;
 use super::{filter_state::FilterState, reservations::Reservation};
 use crate::machine::QueueEntry;
-use crate::machine::{Command, Granted, Handle, MessageRef, Outcome, Pop, Rejection, TopicConfig};
+use crate::machine::{
+    Command, Granted, Handle, MessageRef, Outcome, Pop, PopInRollout, Rejection, TopicConfig,
+};
 use crate::monitoring::Tally;
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::in_flight::unconfirmed::Outgoing;
@@ -36,7 +38,7 @@ use crate::replica::{
 /// How often the calls of a FIFO consumer group scan during a rollout. A wake-up goes to one call,
 /// which may have to leave the message to another member.
 const ORDERED_ROLLOUT_INTERVAL: Duration = Duration::from_millis(200);
-/// The pause between two scans that pass unreadable redeliveries, in which other calls get the CPU.
+/// The pause between two scans that pass unavailable redeliveries, in which other calls get the CPU.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The granted messages of a call, sorted by what becomes of them.
@@ -127,6 +129,25 @@ fn location_of(granted: &Granted) -> MessageRef {
     MessageRef { queue, offset, position, len }
 }
 
+/// Moves the picks of a plan into its command.
+fn pop_command(poll: &ReceiveRequest, plan: &mut Plan) -> Command {
+    let pop = Pop {
+        group: poll.group.clone(),
+        topic: poll.topic.clone(),
+        client: poll.client.clone(),
+        auto_renew: poll.auto_renew,
+        invisible_ms: millis(poll.invisible),
+        picks: plan.take_picks(),
+    };
+
+    let set_aside = std::mem::take(&mut plan.set_aside);
+    if set_aside.is_empty() {
+        Command::Pop(pop)
+    } else {
+        Command::PopInRollout(Box::new(PopInRollout { pop, set_aside }))
+    }
+}
+
 impl DeliveryOps {
     /// Builds the pick request of a receive call, starting at queue `first`.
     pub(crate) fn pick_request<'a>(
@@ -174,6 +195,9 @@ impl DeliveryOps {
             return Ok(None);
         }
         self.rollouts.note_call(&subscription, &poll.client, &poll.filter);
+        if poll.filter != Filter::Tags(TagFilter::ALL) {
+            Box::pin(self.handover.adopt_rollout(&subscription, QueueId(0), poll.deadline)).await?;
+        }
         if let Some(pending_pop) = self.try_take(poll, &subscription, &mut skipped).await? {
             return Ok(Some(pending_pop));
         }
@@ -285,8 +309,7 @@ impl DeliveryOps {
         skipped: &mut Skipped,
     ) -> Result<Option<PendingPop>, Error> {
         skipped.set_rollout(self.rollouts.filters(subscription, poll.deadline).await?);
-        let rollout = skipped.rollout().map_or(&[][..], |filters| filters);
-        let interests = Interests::new(Some(&poll.filter), rollout);
+        let interests = Interests::new(Some(&poll.filter), skipped.rollout().map(Arc::as_ref));
 
         skipped.misses.clear();
         let found = if self.is_fifo_group(poll) {
@@ -382,14 +405,7 @@ impl DeliveryOps {
             };
             plan.final_skip = !plan.more && plan.messages == 0;
             let to_reserve = plan.to_reserve();
-            let command = Command::Pop(Pop {
-                group: poll.group.clone(),
-                topic: poll.topic.clone(),
-                client: poll.client.clone(),
-                auto_renew: poll.auto_renew,
-                invisible_ms: millis(poll.invisible),
-                picks: plan.take_picks(),
-            });
+            let command = pop_command(poll, &mut plan);
             let reservation = table.reserve(&mut reserved, to_reserve);
             let (proposal, first) = self.begin(&command, poll.deadline, context);
             drop(reserved);

@@ -139,6 +139,10 @@ impl DeliveryOps {
                 Ok(None) => return Poll::Ready(Ok(ScanResult::Nothing)),
                 Err(error) => return Poll::Ready(Err(error)),
             };
+            for (queue, offset) in &plan.waits.0 {
+                self.rollouts.waits.note(subscription, *queue, *offset, &poll.filter);
+            }
+
             let idle = plan.is_empty() || skipped.defer(plan.only_skips());
             let may_read = may_read || idle && poll.has_time();
             if may_read && !plan.plan.full && !plan.unread.is_empty() {

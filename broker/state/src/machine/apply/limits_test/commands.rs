@@ -323,7 +323,7 @@ impl Generator<'_> {
         }
     }
 
-    fn pop(&mut self) -> Command {
+    pub(super) fn pop(&mut self) -> Command {
         let group = self.group();
         let topic = self.topic();
         let client = self.client();
