@@ -38,13 +38,16 @@ RUN_TESTS_IN = MQTEST_BIN_DIR="$1" MQTEST_PYTHON="$(TARGET)/clients/python/bin/p
 TIMED = $(shell cd tests/tests/cluster && grep -rlE 'assert_timing|time_limit|is_timed' | sed -E 's,(/scenarios/.*)?\.rs,::,; s,/,::,g' | sort -u)
 # The live moves without faults share one time limit, so one of them is enough.
 TIMED_MOVE := under_load::masters_and_slaves_of_5_5
+# `make test-apps` compares with 0.1.3, which is this commit.
+APPS_RELEASE := d30c201
+RECORD_APPS := --systems 0.1.3 rocketmq --release "$(TARGET)/released/$(APPS_RELEASE)/bin"
 # `--all-targets` leaves out the tests with `test = false`, the API check among them, even beside
 # `--test '*'`. So lint runs it twice; the second run compiles only those.
 CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo cluster install test test-all test-long test-clients test-backup test-deploy test-machines test-arm64 test-tutorials lint advisories fix check \
+.PHONY: help demo cluster install test test-all test-long test-clients test-apps test-backup test-deploy test-machines test-arm64 test-tutorials lint advisories fix check \
 	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short api-baseline doc dist dist-arm64 package \
 	release build programs programs-test clients packages packages-clients packages-faults
 
@@ -76,7 +79,7 @@ test: programs$(filter -test,-$(PROFILE)) clients ## unit, property, crash and c
 	@$(call RUN_TESTS,$(PROFILE)) $(if $(filter test,$(PROFILE)),--skip=shipped::) $(ONLY)
 
 test-all: ## every suite, and a table of results; needs root, micromamba and an idle machine
-	@.ci/suites lint test test-long test-clients test-tutorials test-backup test-deploy test-machines test-arm64 jepsen bench-timing
+	@.ci/suites lint test test-long test-clients test-apps test-tutorials test-backup test-deploy test-machines test-arm64 jepsen bench-timing
 
 test-long: programs clients ## cluster tests at full volume, upgrades from the releases, and operator runs
 	@MQTEST_RELEASED="$$(.ci/released "$(TARGET)/released")"; export MQTEST_RELEASED; \
@@ -87,6 +90,11 @@ test-clients: TEST_THREADS = 2
 test-clients: programs clients ## official clients with large toolchains: Java and Go
 	@.ci/packages large
 	@$(call RUN_TESTS,release) --show-output --test=large_clients --test=classic_faults --test=migration $(ONLY)
+
+test-apps: release packages-clients ## whole applications through deploys and faults, compared with 0.1.3 and RocketMQ (SEED=N, RECORD=1, ARGS=--help)
+	@.ci/packages large
+	@$(if $(RECORD),.ci/released "$(TARGET)/released" $(APPS_RELEASE))
+	tests/apps/run "$(RELEASE)" "$(TARGET)/apps" $(SEED:%=--seed %) $(if $(RECORD),$(RECORD_APPS)) $(ARGS)
 
 test-backup: programs packages-clients ## continuous backup against MinIO and SeaweedFS; needs micromamba (ONLY=NAME)
 	@.ci/object-stores "$(TARGET)/object-stores"
