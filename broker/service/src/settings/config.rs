@@ -164,7 +164,7 @@ gateway_core::declare_settings! {
             "Minimum invisible duration of a gRPC receive call; at most 1 minute.";
         clients: usize = 100_000, "Clients that can be registered with the leader.";
         rollout_grace: Duration = "5m" => parse_duration,
-            "Time without a member after which the newest filter of a rollout is retired.\nThe messages that only it wants are then skipped.";
+            "Time without a member after which a consumer group's filter is retired.\nThe messages that only it wants are then skipped.";
     }
     // RocketMQ's defaults, except for `max_age`, which it does not have.
     transaction: TransactionConfig {

@@ -12,7 +12,7 @@ use proto::{
 use tokio::time::timeout_at;
 
 use super::RolloutOps;
-use super::roster::{Observation, Present, Roster};
+use super::roster::{Observation, Present, Roster, covers};
 use crate::machine::base::level;
 use crate::machine::rollouts::{
     FilterList, FilterStatus, PutFilters, PutRollout, RecordedFilter, RolloutFilters,
@@ -173,20 +173,13 @@ impl RolloutOps {
         }
         self.replica.administer(&command(key, &changed), deadline).await?;
 
-        let SubscriptionKey { group, topic } = key;
-        let awaited = changed.awaited().count();
-        match changed.filters.len() {
-            0 => tracing::info!(%group, %topic, "rollout ended"),
-            filters => {
-                tracing::info!(%group, %topic, filters, awaited, "filters of a rollout recorded");
-            }
-        }
+        log_change(key, &recorded, &changed);
 
         // Requests may have waited for a filter, or have dropped a plan under the old list.
-        if awaited < recorded.awaited().count() {
+        if changed.awaited().count() < recorded.awaited().count() {
             self.waits.remove(key);
         }
-        self.replica.readers.wake_topic(topic);
+        self.replica.readers.wake_topic(&key.topic);
         self.replica.waiting.wake_next(key);
         Ok(())
     }
@@ -223,16 +216,37 @@ impl RolloutOps {
         let is_paused = present.is_empty()
             && self.view.consumer_group(&key.group).is_some()
             && !self.has_member_without_topic(key);
-        // Other consumer groups lose nothing by setting messages aside for a little longer.
-        let marks_departures = self
-            .view
-            .read(|state| state.level() >= level::ORDERED_ROLLOUTS && may_wait(state, key));
-        let full_grace = self.replica.limits().duration(DeletionLimit::RolloutGrace);
-        Observation { present, is_paused, marks_departures, full_grace, now: Instant::now() }
+        Observation {
+            present,
+            is_paused,
+            is_ordered: self.view.read(|state| may_wait(state, key)),
+            marks_departures: self.view.level() >= level::ORDERED_ROLLOUTS,
+            full_grace: self.replica.limits().duration(DeletionLimit::RolloutGrace),
+            now: Instant::now(),
+        }
     }
 
     pub(super) fn rosters(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Roster>> {
         self.rosters.lock().unpoisoned()
+    }
+}
+
+fn log_change(key: &SubscriptionKey, before: &RolloutFilters, after: &RolloutFilters) {
+    let SubscriptionKey { group, topic } = key;
+    match after.filters.len() {
+        0 => tracing::info!(%group, %topic, "rollout ended"),
+        filters => tracing::info!(%group, %topic, filters, "filters of a rollout recorded"),
+    }
+
+    for filter in before.awaited() {
+        let has_departed = after.status_of(filter) == Some(FilterStatus::Departed);
+        if has_departed && !after.awaited().any(|wider| covers(wider, filter)) {
+            tracing::warn!(
+                %group, %topic, %filter,
+                "the members with an older filter have left, so the messages that only it wants are \
+                 skipped; an offset reset brings them back"
+            );
+        }
     }
 }
 

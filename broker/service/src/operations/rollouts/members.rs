@@ -18,6 +18,9 @@ use crate::replica::SubscriptionKey;
 /// A client that has not announced a subscription has it for this long after a call began. This
 /// outlasts any long poll.
 const CALL_TIMEOUT: Duration = Duration::from_secs(35);
+/// A client counts for this long after it has sent its settings, even if it crashes at once. That
+/// leaves time to record its filter.
+const JOIN_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct MemberFilters(Mutex<Table>);
@@ -187,9 +190,10 @@ impl RolloutOps {
             .map(|(client, _)| client)
             .collect();
         // These stay noted, since a client that reconnects may not report its filter again.
-        let clients = sightings.map(|(client, _)| client);
-        let disconnected: HashSet<&ClientId> =
-            clients.filter(|client| self.is_disconnected(key, client)).collect();
+        let disconnected: HashSet<&ClientId> = sightings
+            .filter(|(client, sighting)| self.is_disconnected(key, client, **sighting))
+            .map(|(client, _)| client)
+            .collect();
 
         let mut present = Vec::new();
         self.members.update(key, |versions| {
@@ -235,10 +239,19 @@ impl RolloutOps {
     }
 
     /// Whether a client has shown no sign of life since its stream broke, as after a kill.
-    fn is_disconnected(&self, key: &SubscriptionKey, id: &ClientId) -> bool {
-        let is_silent = self.clients.registry().is_disconnected(id);
-        let subscriber = || (id.clone(), key.group.clone(), key.topic.clone());
-        is_silent && !self.clients.current_filters.has_call(&subscriber())
+    fn is_disconnected(&self, key: &SubscriptionKey, id: &ClientId, sighting: Sighting) -> bool {
+        let registry = self.clients.registry();
+        if !registry.is_disconnected(id) {
+            return false;
+        }
+
+        // Access points also announce their dead clients to a new leader.
+        let was_active = registry.last_seen(id).is_some_and(|seen| seen.elapsed() < JOIN_TIME);
+        let is_joining = !sighting.is_call && sighting.at.elapsed() < JOIN_TIME && was_active;
+        drop(registry);
+
+        let subscriber = (id.clone(), key.group.clone(), key.topic.clone());
+        !is_joining && !self.clients.current_filters.has_call(&subscriber)
     }
 
     /// Whether a member of the consumer group has reported that it does not read the topic.

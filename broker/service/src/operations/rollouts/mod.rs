@@ -9,8 +9,8 @@
 //!    command, or an ordered consumer group waits at it (`pull/rollout.rs`, `delivery/pop`, `waits`).
 //! 4. When the members agree, the leader resends the messages that their filter matches
 //!    (`broker/rollouts.rs`).
-//! 5. A filter without members is retired; only the newest one has a long grace period (`roster`).
-//!    When one is left, the rollout ends, and the remaining messages count as filtered out.
+//! 5. A filter without members is retired after a grace period (`roster`). When one is left, the
+//!    rollout ends, and the remaining messages count as filtered out.
 
 mod filters;
 mod members;

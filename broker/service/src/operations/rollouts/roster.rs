@@ -1,20 +1,22 @@
 //! Follows the members of one rollout, and derives from them the filters that it should record. Uses
 //! no clock and no lock.
 //!
-//! When an older filter loses its members, the deploy has finished. When the newest one does, that is
-//! either a rollback or a restart of the new version. So only the newest has a long grace period.
+//! A filter without members keeps its messages for a grace period, which stalls an ordered consumer
+//! group. So such a group does not wait for a *superseded* filter: one that is older than a filter
+//! with members. Its absence shows that the deploy has finished. The absence of the newest filter is
+//! either a rollback or a restart of the new version.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use proto::Filter;
 
 use crate::machine::rollouts::{FilterStatus, PutFilters, RecordedFilter};
 
-/// The grace period of an older filter. A classic member that has reconnected is unknown until its
-/// next heartbeat, for up to 30 s. Its pulls are safe only while the rollout lasts.
+/// The grace period of a filter that nothing needs to wait for. A classic member that has reconnected
+/// is unknown until its next heartbeat, for up to 30 s. Its pulls are safe only in a rollout.
 pub(super) const SHORT_GRACE: Duration = Duration::from_secs(40);
-/// An ordered consumer group waits this long for an older filter whose members were seen to leave.
+/// An ordered consumer group waits this long for a superseded filter whose members were seen to leave.
 pub(super) const DEPARTURE_TIME: Duration = Duration::from_secs(2);
 
 /// A filter, and the ids of the members that have it now.
@@ -31,9 +33,9 @@ pub(super) struct Observation {
     pub(super) present: Vec<Present>,
     /// The whole consumer group is down, so nothing shows which version will come back.
     pub(super) is_paused: bool,
-    /// Whether a filter becomes [`FilterStatus::Departed`] once its members have left.
+    pub(super) is_ordered: bool,
+    /// Whether the feature level has [`FilterStatus::Departed`].
     pub(super) marks_departures: bool,
-    /// The grace period of the newest filter.
     pub(super) full_grace: Duration,
     pub(super) now: Instant,
 }
@@ -49,8 +51,8 @@ pub(super) struct Roster {
 #[derive(Debug)]
 struct Tracked {
     filter: Filter,
-    /// Its current and recent members, with the time at which each was last present.
-    members: HashMap<String, Instant>,
+    /// Its members at the last observation.
+    members: HashSet<String>,
     presence: Presence,
     /// `None` while it has members, or the rollout is paused.
     absent_since: Option<Instant>,
@@ -68,6 +70,11 @@ impl Observation {
     pub(super) fn members_of(&self, filter: &Filter) -> Option<&HashSet<String>> {
         let present = self.present.iter().find(|present| present.filter == *filter);
         present.map(|present| &present.members)
+    }
+
+    fn is_superseded(&self, filter: &Filter, list: &[RecordedFilter]) -> bool {
+        let mut newer = list.iter().rev().take_while(|known| known.filter != *filter);
+        self.is_ordered && newer.any(|known| self.members_of(&known.filter).is_some())
     }
 }
 
@@ -90,36 +97,35 @@ impl Roster {
         self.track(&list, observation);
         list.sort_by_key(|known| Some(&known.filter) == self.newest.as_ref());
 
-        let Some(newest) = list.last().map(|known| known.filter.clone()) else { return list };
-        list.retain(|known| {
-            let remaining = self.remaining_grace(&known.filter, &newest, observation);
-            remaining != Some(Duration::ZERO)
-        });
-        for known in &mut list {
-            known.status = self.status(known, &newest, observation);
+        let mut kept = Vec::new();
+        for known in &list {
+            if self.remaining_grace(&known.filter, &list, observation) != Some(Duration::ZERO) {
+                let status = self.status(known, &list, observation);
+                kept.push(RecordedFilter { filter: known.filter.clone(), status });
+            }
         }
 
-        make_room(&mut list, observation);
-        if list.len() == 1 {
-            list.clear();
+        make_room(&mut kept, observation);
+        if kept.len() == 1 {
+            kept.clear();
         }
-        list
+        kept
     }
 
     /// The time until a filter is retired; `None` if its grace period has not begun.
     pub(super) fn remaining_grace(
         &self,
         filter: &Filter,
-        newest: &Filter,
+        list: &[RecordedFilter],
         observation: &Observation,
     ) -> Option<Duration> {
         let absent_since = self.find(filter)?.absent_since?;
 
         let is_covered = observation.present.iter().any(|wider| covers(&wider.filter, filter));
-        let grace = if filter == newest && !is_covered {
-            observation.full_grace
-        } else {
+        let grace = if is_covered || observation.is_superseded(filter, list) {
             observation.full_grace.min(SHORT_GRACE)
+        } else {
+            observation.full_grace
         };
         Some(grace.saturating_sub(observation.now.saturating_duration_since(absent_since)))
     }
@@ -127,14 +133,15 @@ impl Roster {
     fn status(
         &self,
         known: &RecordedFilter,
-        newest: &Filter,
+        list: &[RecordedFilter],
         observation: &Observation,
     ) -> FilterStatus {
-        if known.status == FilterStatus::Released {
-            return FilterStatus::Released;
+        if known.status == FilterStatus::Released || observation.present.is_empty() {
+            return known.status;
         }
         let tracked = self.find(&known.filter).expect("every listed filter is tracked");
-        if known.filter == *newest || tracked.presence == Presence::Present {
+        if tracked.presence == Presence::Present || !observation.is_superseded(&known.filter, list)
+        {
             return FilterStatus::Awaited;
         }
 
@@ -160,41 +167,34 @@ impl Roster {
             }
         }
 
-        if let Some(present) = observation.present.iter().rfind(|present| self.is_deployed(present))
+        if let Some(present) =
+            observation.present.iter().rfind(|present| self.is_resubscribed(present))
         {
             self.newest = Some(present.filter.clone());
         }
         self.tracked.iter_mut().for_each(|tracked| tracked.observe(observation));
     }
 
-    /// Whether a member has just changed to this filter, or the filter is back with other members
-    /// than before. A member that only reconnects changes nothing.
-    fn is_deployed(&self, Present { filter, members }: &Present) -> bool {
+    /// Whether a member has just changed to this filter. A further instance that starts with it shows
+    /// nothing: that may be a rollback, or a restart of the old version.
+    fn is_resubscribed(&self, Present { filter, members }: &Present) -> bool {
         let tracked = self.find(filter).expect("every present filter is tracked");
-        let joined = Vec::from_iter(members.iter().filter(|id| !tracked.members.contains_key(*id)));
+        let mut joined = members.iter().filter(|id| !tracked.members.contains(*id));
 
-        let had_another =
-            |id: &&String| self.tracked.iter().any(|other| other.members.contains_key(*id));
-        let are_all_new = !joined.is_empty() && joined.len() == members.len();
-        let is_back = tracked.presence == Presence::Left && are_all_new;
-        is_back || joined.iter().any(had_another)
+        joined.any(|id| self.tracked.iter().any(|other| other.members.contains(id)))
     }
 }
 
 impl Tracked {
     fn new(filter: Filter) -> Self {
-        Self { filter, members: HashMap::new(), presence: Presence::NeverSeen, absent_since: None }
+        Self { filter, members: HashSet::new(), presence: Presence::NeverSeen, absent_since: None }
     }
 
     fn observe(&mut self, observation: &Observation) {
-        let now = observation.now;
-        let is_present = |id: &String| observation.present.iter().any(|to| to.members.contains(id));
-        // Those that have another filter now are forgotten, and the others added again below.
-        self.members.retain(|id, _| !is_present(id));
+        let members = observation.members_of(&self.filter);
+        self.members = members.cloned().unwrap_or_default();
 
-        if let Some(members) = observation.members_of(&self.filter) {
-            self.members.retain(|_, last_present| now < *last_present + SHORT_GRACE);
-            self.members.extend(members.iter().map(|id| (id.clone(), now)));
+        if members.is_some() {
             self.presence = Presence::Present;
             self.absent_since = None;
             return;
@@ -203,7 +203,8 @@ impl Tracked {
         if self.presence == Presence::Present {
             self.presence = Presence::Left;
         }
-        self.absent_since = (!observation.is_paused).then(|| self.absent_since.unwrap_or(now));
+        let since = self.absent_since.unwrap_or(observation.now);
+        self.absent_since = (!observation.is_paused).then_some(since);
     }
 }
 

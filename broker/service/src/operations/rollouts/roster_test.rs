@@ -14,18 +14,22 @@ fn tags(text: &str) -> Filter {
     Filter::Tags(text.parse().unwrap())
 }
 
-/// The rollout of an ordered consumer group.
 struct Rollout {
     roster: Roster,
     recorded: Vec<RecordedFilter>,
+    is_ordered: bool,
     now: Instant,
 }
 
 impl Rollout {
-    /// Begins with member `old` on tag `a`, and member `new` on tag `b`.
+    /// Begins an ordered one with member `old` on tag `a`, and member `new` on tag `b`.
     fn begin() -> Self {
-        let mut rollout =
-            Self { roster: Roster::default(), recorded: Vec::new(), now: Instant::now() };
+        let mut rollout = Self {
+            roster: Roster::default(),
+            recorded: Vec::new(),
+            is_ordered: true,
+            now: Instant::now(),
+        };
         assert_eq!(rollout.observe("old=a new=b"), "a b");
         rollout
     }
@@ -44,6 +48,7 @@ impl Rollout {
         let observation = Observation {
             is_paused: present.is_empty(),
             present,
+            is_ordered: self.is_ordered,
             marks_departures: true,
             full_grace: FULL_GRACE,
             now: self.now,
@@ -83,24 +88,35 @@ fn only_the_newest_filter_has_the_full_grace_period() {
 }
 
 #[test]
-fn a_member_that_reconnects_stays_the_older_one() {
-    let mut rollout = Rollout::begin();
-    assert_eq!(rollout.after(DEPARTURE_TIME, "new=b"), "(a) b");
-    assert_eq!(rollout.observe("new=b old=a"), "a b");
+fn without_order_every_filter_has_the_full_grace_period() {
+    let mut rollout = Rollout { is_ordered: false, ..Rollout::begin() };
 
-    rollout.after(FULL_GRACE, "");
-    rollout.observe("new=b");
-    assert_eq!(rollout.observe("new=b old=a"), "a b");
+    assert_eq!(rollout.after(2 * SHORT_GRACE, "new=b"), "a b");
+    assert_eq!(rollout.after(FULL_GRACE, "new=b"), "");
 }
 
 #[test]
-fn a_filter_that_is_deployed_again_becomes_the_newest() {
-    let mut by_new_member = Rollout::begin();
-    by_new_member.observe("new=b");
-    assert_eq!(by_new_member.observe("new=b third=a"), "b a");
+fn a_restart_of_the_old_version_leaves_the_new_one_its_grace_period() {
+    let mut rollout = Rollout::begin();
+    assert_eq!(rollout.after(DEPARTURE_TIME, "new=b"), "(a) b");
+    assert_eq!(rollout.observe("new=b restarted=a"), "a b");
 
-    let mut by_resubscription = Rollout::begin();
-    assert_eq!(by_resubscription.after(DEPARTURE_TIME, "old=a new=a"), "(b) a");
+    assert_eq!(rollout.after(2 * SHORT_GRACE, "restarted=a"), "a b");
+}
+
+#[test]
+fn a_filter_without_members_supersedes_no_other() {
+    let mut rollout = Rollout::begin();
+    rollout.observe("old=a new=b brief=c");
+
+    assert_eq!(rollout.after(2 * SHORT_GRACE, "old=a"), "a b c");
+}
+
+#[test]
+fn a_filter_that_a_member_returns_to_becomes_the_newest() {
+    let mut rollout = Rollout::begin();
+
+    assert_eq!(rollout.after(DEPARTURE_TIME, "old=a new=a"), "(b) a");
 }
 
 #[test]
@@ -112,6 +128,7 @@ fn a_new_leader_keeps_the_order_and_waits_for_members_that_it_has_not_seen() {
 
     rollout.after(DEPARTURE_TIME, "new=b");
     rollout.roster = Roster::default();
+    rollout.observe("");
     assert_eq!(rollout.observe("new=b"), "(a) b");
 }
 

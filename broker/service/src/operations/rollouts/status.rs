@@ -63,7 +63,10 @@ impl RolloutOps {
         observation: &Observation,
         waits: &[Wait],
     ) -> Vec<RolloutFilter> {
-        let Some(newest) = recorded.filters.last() else { return Vec::new() };
+        if recorded.filters.is_empty() {
+            return Vec::new();
+        }
+
         let mut rosters = self.rosters();
         let roster = rosters.entry(key.clone()).or_default();
         // The task that records the result may not have seen the last departure yet.
@@ -75,7 +78,7 @@ impl RolloutOps {
             let mut described = RolloutFilter::default();
             described.expression = filter.to_string();
             described.retired_in_ms =
-                roster.remaining_grace(filter, &newest.filter, observation).map(millis);
+                roster.remaining_grace(filter, &recorded.filters, observation).map(millis);
             described.blocking = *status == FilterStatus::Awaited && is_waited_for(filter);
             described.released = *status == FilterStatus::Released;
             described

@@ -6,7 +6,7 @@ use proto::v2;
 use raftmq_client::{FilterExpression, SimpleConsumer};
 use serde_json::json;
 use tests::cluster::DRAIN;
-use tests::rpc::{Rpc, resource};
+use tests::rpc::{Rpc, Telemetry, resource};
 use tests::{Cluster, eventually};
 
 use super::{progress, send_all, until_progress};
@@ -46,6 +46,26 @@ async fn receive_one(consumer: &SimpleConsumer, invisible: Duration) -> String {
         body.ok_or_else(String::new)
     })
     .await
+}
+
+/// A client that sends only its settings. Dropping it breaks its stream, as a kill does.
+async fn announce_wider_filter(cluster: &Cluster) -> Telemetry {
+    let wider =
+        v2::FilterExpression { r#type: v2::FilterType::Tag.into(), expression: "a || b".into() };
+    let entry = v2::SubscriptionEntry { topic: Some(resource(TOPIC)), expression: Some(wider) };
+    let subscription = v2::Subscription {
+        group: Some(resource(GROUP)),
+        subscriptions: vec![entry],
+        ..Default::default()
+    };
+    let settings = v2::Settings {
+        client_type: Some(v2::ClientType::PushConsumer.into()),
+        pub_sub: Some(v2::settings::PubSub::Subscription(subscription)),
+        ..Default::default()
+    };
+
+    let rpc = Rpc::new(cluster.nameservers[0].address);
+    rpc.telemetry(settings).await.expect("a settings response").1
 }
 
 async fn log_entries(cluster: &Cluster) -> u64 {
@@ -107,29 +127,32 @@ async fn a_killed_instance_holds_no_message_group() {
     let mut producer = connect(&cluster, 1).await;
     admin(&cluster, &format!("updateSubGroup -g {GROUP} -o true")).await;
 
-    let wider =
-        v2::FilterExpression { r#type: v2::FilterType::Tag.into(), expression: "a || b".into() };
-    let entry = v2::SubscriptionEntry { topic: Some(resource(TOPIC)), expression: Some(wider) };
-    let subscription = v2::Subscription {
-        group: Some(resource(GROUP)),
-        subscriptions: vec![entry],
-        ..Default::default()
-    };
-    let settings = v2::Settings {
-        client_type: Some(v2::ClientType::PushConsumer.into()),
-        pub_sub: Some(v2::settings::PubSub::Subscription(subscription)),
-        ..Default::default()
-    };
-    let old = Rpc::new(cluster.nameservers[0].address);
-    let (_, stream) = old.telemetry(settings).await.expect("a settings response");
+    let old = announce_wider_filter(&cluster).await;
     let new = receiver(&cluster, FilterExpression::tag("a")).await;
     send_all(&mut producer, "b1 a1").await;
     assert_eq!(receive(&new, 0).await, "");
 
-    drop((stream, old));
+    drop(old);
     assert_eq!(receive(&new, 1).await, "a1");
     let old_filter = &progress(&cluster).await["rollouts"][0]["filters"][0];
     assert!(old_filter["retired_in_ms"].is_u64(), "it went on before that: {old_filter}");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_version_that_crashes_at_its_start_gets_its_messages_later() {
+    let cluster = Cluster::of(1).start().await;
+    let mut producer = connect(&cluster, 1).await;
+    let old = receiver(&cluster, FilterExpression::tag("a")).await;
+
+    drop(announce_wider_filter(&cluster).await);
+    until_progress(&cluster, "/rollouts/0/filters/1/expression", json!("a || b")).await;
+    send_all(&mut producer, "b1 a1").await;
+    assert_eq!(receive(&old, 1).await, "a1");
+
+    let new = receiver(&cluster, FilterExpression::tag("a || b")).await;
+    old.close().await;
+    assert_eq!(receive(&new, 1).await, "b1");
     cluster.finish().await;
 }
 

@@ -256,7 +256,7 @@ impl OrderedPlan {
 
         let are_all_unwanted =
             block.messages.iter().all(|held| is_unwanted(&held.entry, pick_request));
-        if are_all_unwanted && !block.complete {
+        if are_all_unwanted && !block.messages.is_empty() && !block.complete {
             return queues.messages(head, room + MAX_UNWANTED - self.unwanted);
         }
         Ok(block)
