@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{operations::delivery::pop::receive, service_compat::error::Error};
+use crate::{operations::delivery::pop::durations, service_compat::error::Error};
 
 pub use crate::operations::broker::Broker;
 pub use crate::operations::catalog::groups::GroupSpec;
@@ -40,10 +40,10 @@ pub fn invisible_duration(
     asked: Option<Duration>,
     min: Duration,
 ) -> Result<Duration, Error> {
-    Ok(receive::invisible_duration(auto_renew, asked, min)?)
+    Ok(durations::invisible_duration(auto_renew, asked, min)?)
 }
 
 /// The time that a receive call may wait, when `left` remains until its deadline.
 pub fn polling_time(asked: Option<Duration>, left: Duration) -> Result<Duration, Error> {
-    Ok(receive::polling_time(asked, left)?)
+    Ok(durations::polling_time(asked, left)?)
 }

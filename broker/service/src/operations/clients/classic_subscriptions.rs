@@ -32,16 +32,15 @@ impl ClassicClients {
         connections.iter().any(|member| member.consumer().consume_type == "CONSUME_PASSIVELY")
     }
 
-    /// Whether a member's heartbeat has no subscription to a topic.
-    pub(crate) fn reports_without(
+    /// Whether a member's heartbeat has a subscription to a topic; `None` without a heartbeat.
+    pub(crate) fn is_subscribed(
         &self,
         group: &ConsumerGroup,
         topic: &Topic,
         client: Option<&ClientId>,
-    ) -> bool {
+    ) -> Option<bool> {
         let connections = self.connections_of(group, client);
-        !connections.is_empty()
-            && connections.iter().all(|member| member.subscription(topic.as_str()).is_none())
+        connections.iter().map(|member| member.subscription(topic.as_str()).is_some()).max()
     }
 
     /// The members that share the consumer group's offsets, by their newest filter.

@@ -6,7 +6,8 @@ pub mod pop;
 pub mod tasks;
 
 pub(crate) use in_flight::unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome};
-pub(crate) use pop::receive::{Delivery, invisible_duration, polling_time};
+pub(crate) use pop::durations::{invisible_duration, polling_time};
+pub(crate) use pop::receive::Delivery;
 
 use std::sync::{Arc, Mutex};
 

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures::future::join_all;
 use proto::{BrokerName, QueueId, internal::Unpoisoned, remoting};
@@ -15,23 +15,18 @@ use super::{HandoverOps, hosts_of, query};
 use crate::operations::clients::Names;
 use crate::replica::{Error, SubscriptionKey};
 
-/// Broker groups that did not answer are asked again after this long.
-const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-
 pub(super) type Inquiries = HashMap<SubscriptionKey, Arc<Inquiry>>;
 
 /// One question to the other leaders, which all requests of a subscription share.
 #[derive(Debug)]
 pub(super) struct Inquiry {
     topic_version: u64,
-    began: Instant,
-    /// Whether all have answered.
-    is_complete: OnceCell<bool>,
+    done: OnceCell<()>,
 }
 
 impl HandoverOps {
     /// Call this before a consumer group reads a queue. It asks only if the group has no offset there,
-    /// and goes on without the broker groups that do not answer.
+    /// and only once, so that a broker group which does not answer holds up no further request.
     pub(crate) async fn adopt_rollout(
         &self,
         key: &SubscriptionKey,
@@ -52,34 +47,28 @@ impl HandoverOps {
 
         hosts.retain(|host| host != self.replica.name());
         let inquiry = self.inquiry(key, topic_version);
-        inquiry.is_complete.get_or_try_init(|| self.inquire(key, &hosts, deadline)).await?;
+        inquiry.done.get_or_try_init(|| self.inquire(key, &hosts, deadline)).await?;
         Ok(())
     }
 
     fn inquiry(&self, key: &SubscriptionKey, topic_version: u64) -> Arc<Inquiry> {
         let mut inquiries = self.inquiries();
-        let is_current = |inquiry: &&Arc<Inquiry>| {
-            let is_due_again = inquiry.is_complete.get() == Some(&false)
-                && inquiry.began.elapsed() >= RETRY_INTERVAL;
-            inquiry.topic_version == topic_version && !is_due_again
-        };
+        let is_current = |inquiry: &&Arc<Inquiry>| inquiry.topic_version == topic_version;
         if let Some(inquiry) = inquiries.get(key).filter(is_current) {
             return Arc::clone(inquiry);
         }
 
-        let began = Instant::now();
-        let inquiry = Arc::new(Inquiry { topic_version, began, is_complete: OnceCell::new() });
+        let inquiry = Arc::new(Inquiry { topic_version, done: OnceCell::new() });
         inquiries.insert(key.clone(), Arc::clone(&inquiry));
         inquiry
     }
 
-    /// Returns whether all hosts have answered.
     async fn inquire(
         &self,
         key: &SubscriptionKey,
         hosts: &[BrokerName],
         deadline: Instant,
-    ) -> Result<bool, Error> {
+    ) -> Result<(), Error> {
         let queries = [query(&key.topic, Some(&key.group))];
         let answers = join_all(hosts.iter().map(|host| self.progress_at(host, &queries))).await;
         let answers: Vec<_> = answers.into_iter().flatten().flatten().collect();
@@ -88,7 +77,7 @@ impl HandoverOps {
         if let Some(filters) = lists.max_by_key(|list| list.len()).filter(|list| list.len() > 1) {
             self.rollouts.adopt(key, filters, deadline).await?;
         }
-        Ok(answers.len() == hosts.len())
+        Ok(())
     }
 
     pub(crate) fn retain_inquiries(&self, names: &Names) {

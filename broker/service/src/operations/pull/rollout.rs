@@ -76,16 +76,17 @@ impl PullOps {
         self.rollouts.may_have_filters(&subscription_of(pull))
     }
 
-    /// A pull that brings its own filter is a member's only if members have reported that filter.
-    /// Any other reader just looks through the topic, as far as the broker can tell.
+    /// A pull that brings its own filter is a member's if its client has subscribed to the topic, or,
+    /// without a heartbeat, if members have reported that filter. Any other reader just looks through
+    /// the topic, as far as the broker can tell.
     fn takes_part(&self, pull: &Pull, puller: Puller, recorded: &RolloutFilters) -> bool {
         if puller.subscription_version.is_some() {
             return true;
         }
 
         let Pull { group, topic, client, filter, .. } = pull;
-        RolloutOps::may_be_reported(recorded, filter)
-            && !self.clients.classic.reports_without(group, topic, client.as_ref())
+        let is_subscribed = self.clients.classic.is_subscribed(group, topic, client.as_ref());
+        is_subscribed.unwrap_or_else(|| RolloutOps::may_be_reported(recorded, filter))
     }
 
     /// Such a client skips messages only for itself.

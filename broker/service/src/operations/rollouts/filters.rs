@@ -109,7 +109,9 @@ impl RolloutOps {
         let merge = |recorded: &RolloutFilters| {
             let mut merged = RolloutFilters { filters: Vec::new(), ..*recorded };
             let parse = |expression| Filter::from_expression(Some(expression)).ok();
-            let own = recorded.filters.iter().map(|known| known.filter.clone());
+            let own =
+                recorded.filters.iter().filter(|known| known.status != FilterStatus::Departed);
+            let own = own.map(|known| known.filter.clone());
             for filter in expressions.iter().filter_map(parse).chain(own) {
                 if merged.status_of(&filter).is_none() {
                     let status = recorded.status_of(&filter).unwrap_or(FilterStatus::Awaited);
@@ -216,10 +218,17 @@ impl RolloutOps {
         let is_paused = present.is_empty()
             && self.view.consumer_group(&key.group).is_some()
             && !self.has_member_without_topic(key);
+
+        // Only a pull consumer waits because of its topic.
+        let SubscriptionKey { group, topic } = key;
+        let is_ordered = self.view.read(|state| state.is_ordered_in_rollout(group, topic))
+            || self.view.read(|state| state.is_ordered_topic(topic))
+                && self.has_pull_consumer(group);
+
         Observation {
             present,
             is_paused,
-            is_ordered: self.view.read(|state| may_wait(state, key)),
+            is_ordered,
             marks_departures: self.view.level() >= level::ORDERED_ROLLOUTS,
             full_grace: self.replica.limits().duration(DeletionLimit::RolloutGrace),
             now: Instant::now(),

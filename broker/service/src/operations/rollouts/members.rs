@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use proto::internal::{ErrorChain, Unpoisoned};
-use proto::{ClientId, Filter, classic};
+use proto::{ClientId, ConsumerGroup, Filter, classic, v2::ClientType};
 
 use super::RolloutOps;
 use super::roster::Present;
@@ -214,6 +214,9 @@ impl RolloutOps {
                     present.push(Present { filter: filter.clone(), members });
                 }
             }
+
+            // If a filter whose members were killed is deployed again, it is newer than these.
+            versions.sort_by_key(|version| present.iter().all(|to| to.filter != version.filter));
         });
         present
     }
@@ -252,6 +255,14 @@ impl RolloutOps {
 
         let subscriber = (id.clone(), key.group.clone(), key.topic.clone());
         !is_joining && !self.clients.current_filters.has_call(&subscriber)
+    }
+
+    pub(super) fn has_pull_consumer(&self, group: &ConsumerGroup) -> bool {
+        let classic = self.clients.classic.members(group.as_str());
+        let registry = self.clients.registry();
+
+        classic.iter().any(|member| member.consumer().consume_type == "CONSUME_ACTIVELY")
+            || registry.members(group).any(|(_, client)| client.kind == ClientType::PullConsumer)
     }
 
     /// Whether a member of the consumer group has reported that it does not read the topic.

@@ -145,3 +145,33 @@ async fn a_further_broker_group_joins_the_rollout_before_the_new_version_finds_i
     assert_eq!(new.next_batch().await, "b1 b2");
     cluster.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pull_consumer_that_reports_all_tags_and_pulls_one_takes_part() {
+    let cluster = Cluster::of(1).start().await;
+    let mut producer = connect(&cluster, 1).await;
+    let mut old = Member::join(&cluster, "old", "*").await;
+    let mut new = Member::join(&cluster, "new", "a || b").await;
+    send_all(&mut producer, "b1 a1").await;
+
+    let found = old.connection.ok(pull(0).with("subscription", "a")).await;
+    assert_eq!(records(found.body).len(), 1);
+    new.offset = 2;
+    old.leave().await;
+    assert_eq!(new.next_batch().await, "b1");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_filter_keeps_its_grace_period_even_in_an_ordered_topic() {
+    let cluster = Cluster::of(1).start().await;
+    connect(&cluster, 1).await;
+    admin(&cluster, &format!("updateTopic -t {TOPIC} -o true")).await;
+    let old = Member::join(&cluster, "old", "a || b").await;
+    let _new = Member::join(&cluster, "new", "a").await;
+
+    old.leave().await;
+    let older = &progress(&cluster).await["rollouts"][0]["filters"][0];
+    assert!(older["retired_in_ms"].as_u64() > Some(40_000), "{older}");
+    cluster.finish().await;
+}

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use proto::classic::{Pop, Stored};
 use proto::{QueueId, limits};
 
-use super::receive::invisible_duration;
+use super::durations::invisible_duration;
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::messages::{Body, ReceiveRequest};
 use crate::operations::pull::pulling_time;

@@ -1,6 +1,7 @@
 //! Receive calls: finds messages, proposes the pop, and reads the response.
 
 mod classic_pop;
+pub mod durations;
 mod filter;
 pub(crate) mod filter_state;
 mod offloaded;
