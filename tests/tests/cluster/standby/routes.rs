@@ -149,3 +149,25 @@ async fn a_broker_group_without_a_standby_is_routed_and_named() {
     assert_eq!(regions.nameserver.metric("raftmq_namesrv_group_missing").await.unwrap(), 1.0);
     regions.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_has_just_died_does_not_stop_the_failover_of_the_others() {
+    let regions = Regions::start(Cluster::of(1).groups(2), 1, &[]).await;
+    let second = regions.at_second();
+    regions.until_nothing_is_missing(second).await;
+    regions.kill_first();
+    regions.second[1].kill();
+
+    let (code, output) = regions.run(second, "promoteStandby --yes").await;
+    assert_eq!(code, 3, "{output}");
+    assert!(output.contains("broker-a is promoted"), "{output}");
+    assert!(output.contains("broker-b cannot be promoted"), "{output}");
+
+    regions.second[1].nodes[0].start();
+    eventually("the command can be repeated", CATCH_UP, async || {
+        let (code, output) = regions.run(second, "promoteStandby --yes").await;
+        (code == 0 && output.contains("broker-b is promoted")).then_some(()).ok_or(output)
+    })
+    .await;
+    regions.finish().await;
+}

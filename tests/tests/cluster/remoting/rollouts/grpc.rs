@@ -7,7 +7,7 @@ use raftmq_client::{FilterExpression, SimpleConsumer};
 use serde_json::json;
 use tests::cluster::DRAIN;
 use tests::rpc::{Rpc, Telemetry, resource};
-use tests::{Cluster, eventually};
+use tests::{Cluster, eventually, mqadmin};
 
 use super::{progress, send_all, until_progress};
 use crate::calls::client_config;
@@ -128,6 +128,14 @@ async fn a_killed_instance_holds_no_message_group() {
     admin(&cluster, &format!("updateSubGroup -g {GROUP} -o true")).await;
 
     let old = announce_wider_filter(&cluster).await;
+    eventually("the leader knows the old version", DRAIN, async || {
+        let endpoint = cluster.nameservers[0].address.to_string();
+        let line = format!("consumerConnection -g {GROUP}");
+        let (_, output) = mqadmin::run(&cluster, &endpoint, &line, DRAIN).await;
+        if output.contains("a || b") { Ok(()) } else { Err(output) }
+    })
+    .await;
+
     let new = receiver(&cluster, FilterExpression::tag("a")).await;
     send_all(&mut producer, "b1 a1").await;
     assert_eq!(receive(&new, 0).await, "");
