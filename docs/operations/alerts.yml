@@ -187,6 +187,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumer_group }}: ordered consumers of {{ $labels.topic }} have been waiting {{ $value | humanizeDuration }} for a member with another filter: see mqadmin consumerProgress"
+      - alert: HandoverBlocked
+        expr: max by (cluster, consumer_group, topic) (raftmq_handover_blocked_seconds) > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumer_group }}: a hand-over has been holding messages of {{ $labels.topic }} for {{ $value | humanizeDuration }} without progress: see mqadmin consumerProgress"
       - alert: TierUploadLag
         expr: max by (cluster, node_id) (raftmq_tier_upload_lag_seconds) > 300
         for: 5m

@@ -11,7 +11,7 @@ use super::{
     command_line::completion,
     consumers::{
         clone_offsets, connections, consumer_group, consumer_status, dead_letters, handovers,
-        in_flight, offsets, rollouts,
+        in_flight, offsets, progress, rollouts,
     },
     local_cluster,
     messages::{
@@ -105,7 +105,7 @@ pub(crate) enum Command {
     /// Shows the settings of a consumer group.
     GetConsumerConfig(consumer_group::Settings),
     /// Shows the offsets and lag of consumer groups.
-    ConsumerProgress(consumer_group::Progress),
+    ConsumerProgress(progress::Progress),
     /// Redrives a consumer group's dead letters to their original queues.
     DlqRedrive(dead_letters::Redrive),
     /// Resets a consumer group's offsets to a time or an offset.

@@ -12,7 +12,7 @@ use super::{
     command_line::completion,
     consumers::{
         clone_offsets, connections, consumer_group, consumer_status, dead_letters, in_flight,
-        offsets,
+        offsets, progress,
     },
     dispatch::Context,
     local_cluster,
@@ -111,7 +111,7 @@ commands! {
     TopicRoute(route::Route), SendMessage(send_message::Send),
     ConsumeMessage(consume_message::Consume), ClusterList(cluster::List),
     UpdateSubGroup(consumer_group::Update), GetConsumerConfig(consumer_group::Settings),
-    ConsumerProgress(consumer_group::Progress), DlqRedrive(dead_letters::Redrive),
+    ConsumerProgress(progress::Progress), DlqRedrive(dead_letters::Redrive),
     ResetOffsetByTime(offsets::Reset), SkipAccumulatedMessage(offsets::Skip),
     QueryMsgById(by_id::ById), QueryMsgByKey(query::ByKey), QueryMsgByOffset(query::ByOffset),
     PrintMsg(query::Print), ConsumerConnection(connections::Consumers),

@@ -5,7 +5,7 @@ use clap::ArgMatches;
 use proto::{ConsumerGroup, Topic, admin::DescribeTopicRequest, lookup::Lookup, text::nearest};
 
 use super::{
-    consumers::{connections::connections, consumer_group},
+    consumers::{connections::connections, consumer_group, progress},
     session::Session,
     topics::topic,
 };
@@ -77,7 +77,9 @@ impl Names {
     /// A failed or forbidden lookup proves nothing, and leaves the result to the command.
     async fn first_missing(&self, session: &Session) -> Option<String> {
         for group in &self.groups {
-            if finds_nothing(session, Lookup::of_group(group)).await {
+            if finds_nothing(session, Lookup::of_group(group)).await
+                && !progress::has_obstacles(session, group).await
+            {
                 let known = consumer_group::groups(session).await.unwrap_or_default();
                 let known = known.iter().map(|config| config.group.as_str());
                 return Some(missing("consumer group", group.as_str(), known));

@@ -2,7 +2,10 @@
 
 use proto::{
     acl::Actions,
-    admin::{GroupProgressRequest, ListConnectionsRequest, ListGroupsRequest, ListTopicsRequest},
+    admin::{
+        GroupProgressRequest, ListConnectionsRequest, ListGroupsRequest, ListStatsRequest,
+        ListTopicsRequest,
+    },
     lookup::Lookup,
     text::nearest,
     users::Permission,
@@ -99,8 +102,20 @@ async fn missing_topic(api: &mut Api, name: &str) -> Option<Problem> {
     }))
 }
 
+/// A consumer group whose members are refused has no other trace on the brokers.
+async fn has_obstacles(api: &Api, group: &str) -> bool {
+    let mut request = ListStatsRequest::default();
+    request.group = group.to_owned();
+    request.with_groups = true;
+
+    let parts = complete(api, request).await.unwrap_or_default().groups;
+    parts.iter().flat_map(|part| &part.diagnosis).any(|found| !found.obstacles.is_empty())
+}
+
 async fn missing_group(api: &mut Api, name: &str) -> Option<Problem> {
-    if !finds_nothing(api, Lookup::of_group(&name.parse().ok()?)).await {
+    if !finds_nothing(api, Lookup::of_group(&name.parse().ok()?)).await
+        || has_obstacles(api, name).await
+    {
         return None;
     }
     let known = groups(api).await.unwrap_or_default();

@@ -20,7 +20,7 @@ use proto::{
 use super::{
     HALF_WIDTH, clients,
     handovers::{GroupQueue, Handovers},
-    message,
+    message, obstacles,
     quotas::Quotas,
     stats::{self, DEAD_LETTER_PREFIX, GroupTotals},
     stuck::{self, lag},
@@ -106,9 +106,10 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
     connected.connections.retain(|client| clients::is_member(client, &name));
     let client_row = |client: &Connection| clients::row(client, &quotas);
     let quota = quotas.summary(LimitedKind::Group, &name);
+    let obstacles = obstacles::summarize(&measured.groups);
     let Some(config) = listed.groups.iter().find(|config| config.group == name) else {
         let clients = ctx.table("clients", connected.connections, client_row);
-        return ctx.render("group.html", context! { name, clients, quota });
+        return ctx.render("group.html", context! { name, clients, quota, obstacles });
     };
     let mut in_flight = ctx.or_report(in_flight);
     in_flight.messages.retain(|message| !message.waits);
@@ -137,6 +138,7 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         attempts => attempt_limits(&measured.groups, &members),
         dead_letters,
         findings,
+        obstacles,
         handovers => handovers.to_value(),
         quota,
         rollouts => rollouts(&measured.groups),

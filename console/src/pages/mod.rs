@@ -11,6 +11,7 @@ pub(crate) mod groups;
 mod handovers;
 pub(crate) mod lite_topics;
 pub(crate) mod message;
+mod obstacles;
 pub(crate) mod overview;
 pub(crate) mod pending;
 mod quotas;

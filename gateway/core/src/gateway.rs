@@ -166,6 +166,7 @@ fn start(
     let mut tasks = JoinSet::new();
     tasks.spawn(session::run_all(Arc::clone(&state)));
     tasks.spawn(session::expire(Arc::clone(&state)));
+    tasks.spawn(crate::clients::denials::report(Arc::clone(&state)));
     tasks.spawn(crate::directory::prefetch::run(Arc::clone(&state.forwarder.directory)));
     AccessPoint::new(state, tasks)
 }

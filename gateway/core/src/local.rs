@@ -12,7 +12,7 @@ use futures::Stream;
 use proto::{
     BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic, admin,
     classic,
-    hop_rpc::{Reader, RoundResult, SendBatch},
+    hop_rpc::{Reader, ReportDenialsRequest, RoundResult, SendBatch},
     remoting::PlainMessage,
     session::GroupSettings,
     v2,
@@ -273,6 +273,22 @@ pub trait Local: Send + Sync + 'static {
     /// Whether this is the group's offset in a recent state of this replica.
     fn is_committed(&self, _group: &ConsumerGroup, _queue: &Queue, _offset: QueueOffset) -> bool {
         false
+    }
+
+    /// Whether `guards.lost_pulls` is on.
+    #[doc(hidden)]
+    fn forces_rebalances(&self) -> bool {
+        true
+    }
+
+    /// Logs and counts a rebalance that this node forces on a consumer.
+    #[doc(hidden)]
+    fn note_forced_rebalance(&self, _group: &ConsumerGroup, _client: &str, _reason: &str) {}
+
+    /// Takes the consumers that an access point has refused.
+    #[doc(hidden)]
+    fn note_denials(&self, _request: ReportDenialsRequest) -> Result<(), LeaderError> {
+        Err(NOT_LEADER)
     }
 
     /// The read and write counts of this broker group's topics. The default reports none, like a

@@ -12,6 +12,8 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
 /// Clients commit every 5 s, and repeat a failed pull after 3 s. Java must not get a reset both from
 /// a pull and from a request: that can freeze its offset.
 const COMMITS_UNTIL_STUCK: u8 = 2;
+/// A client that has begun no pull for this long has gone to another address, or has a full buffer.
+const IDLE_TIME: Duration = Duration::from_secs(5);
 
 /// A queue of a broker group, as read by one consumer group.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -30,7 +32,8 @@ impl CursorKey {
 /// The pulls and commits of one connection in the queue of one [`CursorKey`].
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
-    has_pulled: bool,
+    /// When a pull last had a result.
+    last_result: Option<Instant>,
     /// The deadline of the last pull, until it has a result.
     open_until: Option<Instant>,
     /// The last result of a pull asked for a heartbeat.
@@ -71,6 +74,8 @@ pub(super) struct PullContext {
 pub(super) struct PullState {
     /// The client awaits a response.
     pub(super) is_open: bool,
+    /// The client has stopped pulling here, so the fields below may tell of a time long past.
+    pub(super) is_idle: bool,
     /// The last pull with a result was served.
     pub(super) is_served: bool,
     /// The last pull with a result was refused, because the client has sent no heartbeat.
@@ -90,7 +95,7 @@ impl Cursor {
         let earlier_deadline = self.open_until.replace(pull.deadline);
 
         PullContext {
-            is_first: earlier_deadline.is_none() && !self.has_pulled,
+            is_first: earlier_deadline.is_none() && !self.has_pulled(),
             is_repositioned: self.told.take() == Some(pull.offset.0),
             last_filter_epoch: std::mem::replace(&mut self.filter_epoch, filter_epoch),
         }
@@ -98,7 +103,7 @@ impl Cursor {
 
     /// Records the result of a pull from `offset`.
     pub(super) fn end_pull(&mut self, offset: u64, response: &Response) {
-        self.has_pulled = true;
+        self.last_result = Some(Instant::now());
         self.open_until = None;
         self.needs_heartbeat = response.no_subscription;
         let Some(next) = response.offset else { return };
@@ -122,13 +127,15 @@ impl Cursor {
     }
 
     pub(super) fn has_pulled(&self) -> bool {
-        self.has_pulled
+        self.last_result.is_some()
     }
 
     pub(super) fn pull_state(&self) -> PullState {
+        let is_open = self.open_until.is_some_and(|deadline| Instant::now() < deadline);
         PullState {
-            is_open: self.open_until.is_some_and(|deadline| Instant::now() < deadline),
-            is_served: self.has_pulled && !self.needs_heartbeat,
+            is_open,
+            is_idle: !is_open && self.last_result.is_some_and(|at| at.elapsed() >= IDLE_TIME),
+            is_served: self.has_pulled() && !self.needs_heartbeat,
             needs_heartbeat: self.needs_heartbeat,
         }
     }

@@ -18,47 +18,71 @@ pub(super) struct Identity {
     /// Random, so that no other access point has it.
     connection: u64,
     pub(super) opened: Instant,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// The hash of the client id in the heartbeats; 0 before the first.
+    client: u64,
     /// The reader of each consumer group in the heartbeats.
-    readers: Mutex<HashMap<String, Reader>>,
+    readers: HashMap<String, Reader>,
+    /// The first and the last of the current run of requests for other consumer groups.
+    unidentified: Option<(Instant, Instant)>,
 }
 
 impl Identity {
     pub(super) fn new() -> Self {
         let opened = Instant::now();
         let connection = RandomState::new().hash_one(opened).max(1);
-        Self { connection, opened, readers: Mutex::default() }
+        Self { connection, opened, known: Mutex::default() }
     }
 
-    fn readers(&self) -> MutexGuard<'_, HashMap<String, Reader>> {
-        self.readers.lock().unpoisoned()
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unpoisoned()
     }
 
     pub(super) fn note_heartbeat(&self, client_id: &str, consumers: &[Consumer]) {
-        let mut readers = self.readers();
-        readers.clear();
+        let mut known = self.known();
+        known.client = tag_hash(client_id);
+        known.readers.clear();
 
         for consumer in consumers {
-            let mut reader = self.anonymous();
-            reader.client = tag_hash(client_id);
+            let mut reader = self.reader_with(known.client);
             reader.broadcasts = consumer.message_model == "BROADCASTING";
+            reader.is_push = consumer.consume_type == "CONSUME_PASSIVELY";
             reader.shares_offsets =
                 consumer.consume_type == "CONSUME_ACTIVELY" && !reader.broadcasts;
-            readers.insert(consumer.group.clone(), reader);
+            known.readers.insert(consumer.group.clone(), reader);
         }
     }
 
-    /// The reader of a request that names no consumer group.
-    pub(super) fn anonymous(&self) -> Reader {
-        let mut reader = Reader::default();
-        reader.connection = self.connection;
-        reader
+    /// The reader of a lookup, which names no consumer group.
+    pub(super) fn lookup_reader(&self) -> Reader {
+        self.reader_with(self.known().client)
     }
 
     pub(super) fn reader(&self, group: &ConsumerGroup) -> Reader {
-        self.readers().get(group.as_str()).copied().unwrap_or_else(|| {
-            let mut reader = self.anonymous();
-            reader.expects_heartbeat = self.opened.elapsed() < NEXT_HEARTBEAT_TIMEOUT;
-            reader
-        })
+        let mut known = self.known();
+        if let Some(reader) = known.readers.get(group.as_str()) {
+            return *reader;
+        }
+
+        // A client sends heartbeats only to the addresses that it uses, so an idle connection gets none.
+        let now = Instant::now();
+        let run = known.unidentified.filter(|(_, last)| now < *last + NEXT_HEARTBEAT_TIMEOUT);
+        let first = run.map_or(now, |(first, _)| first);
+        known.unidentified = Some((first, now));
+
+        let mut reader = self.reader_with(0);
+        reader.expects_heartbeat = now < first + NEXT_HEARTBEAT_TIMEOUT;
+        reader
+    }
+
+    fn reader_with(&self, client: u64) -> Reader {
+        let mut reader = Reader::default();
+        reader.client = client;
+        reader.connection = self.connection;
+        reader
     }
 }

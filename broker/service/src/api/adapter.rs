@@ -10,7 +10,7 @@ use proto::admin::{
     ListGroupOptionsRequest, ListGroupOptionsResponse, ListQueueConfigsRequest,
     ListQueueConfigsResponse,
 };
-use proto::hop_rpc::{Reader, RoundResult, SendBatch};
+use proto::hop_rpc::{Reader, ReportDenialsRequest, RoundResult, SendBatch};
 use proto::session::GroupSettings;
 use proto::v2::{
     AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest,
@@ -30,8 +30,11 @@ use super::classic_sends;
 use super::local_pull::BrokerPull;
 use super::status::leader_error;
 use crate::monitoring::Rpc;
+use crate::monitoring::guards::Guard;
 use crate::operations::{Broker, route};
 use crate::replica::LOOKUP_TIMEOUT;
+use crate::replica::guards::Consumer;
+use crate::replica::incidents::{Cause, Incident};
 
 /// Serves the requests of gRPC and classic clients, from this node's gateway and from other nodes.
 #[derive(Debug, Clone)]
@@ -275,6 +278,27 @@ impl Local for BrokerAdapter {
     fn is_committed(&self, group: &ConsumerGroup, queue: &Queue, offset: QueueOffset) -> bool {
         self.broker.replica.replica_reads.note_use();
         self.broker.offsets.recent_offset(group, queue) == Some(offset)
+    }
+
+    fn forces_rebalances(&self) -> bool {
+        self.broker.replica.is_on(Guard::LostPulls)
+    }
+
+    fn note_forced_rebalance(&self, group: &ConsumerGroup, client: &str, reason: &str) {
+        let client = client.parse().ok();
+        let consumer = Consumer { group, topic: None, client: client.as_ref() };
+        self.broker.replica.report_guard(Guard::LostPulls, consumer, &reason);
+    }
+
+    fn note_denials(&self, request: ReportDenialsRequest) -> Result<(), LeaderError> {
+        self.leads(&request.broker_name)?;
+
+        for denial in request.denials {
+            let Ok(group) = denial.group.parse() else { continue };
+            let incident = Incident::new(Cause::MissingPermission, None, Some(&denial.caller));
+            self.broker.replica.incidents.note(&group, incident, &denial.permission);
+        }
+        Ok(())
     }
 
     async fn group_options(

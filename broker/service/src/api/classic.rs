@@ -176,6 +176,7 @@ async fn run(
             let Queue { topic, id } = broker.catalog.physical_queue(named)?;
             let commit = CommitOffset { group, topic, queue: id, offset };
             if let Some(doubt) = broker.offsets.check_commit(&commit, &reader)? {
+                broker.offsets.note_doubted_commit(&commit, &reader, doubt);
                 return Ok(refused_commit(doubt));
             }
             return broker.offsets.classic_commit(commit, request.rewind(), deadline).await;
@@ -272,7 +273,7 @@ async fn run(
 
 fn refused_commit(doubt: Doubt) -> Response {
     let offset = match doubt {
-        Doubt::OtherHistory { resume_at } => Some(resume_at.0),
+        Doubt::OtherHistory { resume_at, .. } => Some(resume_at.0),
         Doubt::UnknownClient | Doubt::Unread => None,
     };
     Response { status: Some(status::doubted(doubt)), offset, ..Response::default() }

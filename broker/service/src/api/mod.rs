@@ -4,6 +4,7 @@ pub mod adapter;
 pub mod admin;
 mod classic;
 mod classic_sends;
+mod denials;
 pub mod grpc;
 mod handover;
 mod local_pull;

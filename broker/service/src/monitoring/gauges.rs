@@ -65,6 +65,8 @@ pub struct TypeStats {
     pub(crate) rollouts: BTreeMap<(ConsumerGroup, Topic), u64>,
     /// The seconds for which an ordered consumer group has been waiting at one message of a rollout.
     pub(crate) blocked_rollouts: BTreeMap<(ConsumerGroup, Topic), u64>,
+    /// The seconds for which the messages that a hand-over waits for have not become fewer.
+    pub(crate) blocked_handovers: BTreeMap<(ConsumerGroup, Topic), u64>,
     /// By parent topic.
     pub(crate) lite_topics: BTreeMap<Topic, u64>,
     pub(crate) classic: ClassicCounts,
@@ -90,6 +92,10 @@ impl TypeStats {
         let help = "Time for which an ordered consumer group has been waiting for another filter";
         let rows = self.blocked_rollouts.iter().map(row);
         gauge(&mut registry, "rollout_blocked_seconds", help, rows);
+
+        let help = "Time for which a hand-over has been holding messages without any progress";
+        let rows = self.blocked_handovers.iter().map(row);
+        gauge(&mut registry, "handover_blocked_seconds", help, rows);
         registry
     }
 }

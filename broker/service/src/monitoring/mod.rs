@@ -7,6 +7,7 @@ pub(crate) mod detail;
 mod differences;
 mod evictions;
 pub mod gauges;
+pub(crate) mod guards;
 pub mod label;
 mod latency;
 mod name_servers;

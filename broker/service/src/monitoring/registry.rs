@@ -25,6 +25,7 @@ use super::detail::Detail;
 use super::differences::DifferenceGauges;
 use super::evictions::Evictions;
 use super::gauges::{BrokerGroupStats, Storage, TypeStats};
+use super::guards::GuardMetrics;
 use super::label::{GRPC, NodeLabels, Rpc, count};
 use super::latency::Latency;
 use super::name_servers::NameServerStates;
@@ -131,6 +132,7 @@ pub struct Metrics {
     #[doc(hidden)]
     pub active_groups: ActiveGroups,
     pub(crate) evictions: Evictions,
+    pub(crate) guards: GuardMetrics,
     #[doc(hidden)]
     pub placement: PlacementMetrics,
     #[doc(hidden)]
@@ -306,6 +308,7 @@ impl Metrics {
             .collect();
         Metrics {
             evictions: Evictions::register(&mut registry),
+            guards: GuardMetrics::register(&mut registry),
             placement: PlacementMetrics::register(&mut registry),
             peers: PeerGauges::register(&mut registry),
             standby: StandbyGauges::register(&mut registry),

@@ -10,11 +10,12 @@ use proto::{
 };
 use tracing::{info, warn};
 
-use super::Replica;
 use super::deletion_limits::{Decision, LimitsInForce};
 use super::error::Error;
 use super::propose::{next_version, unexpected};
 use super::tunables::{Tunables, tunables};
+use super::{Replica, guards};
+use crate::machine::base::level;
 use crate::machine::{Command, Outcome, PutLiveSetting};
 use crate::settings::Entry;
 use crate::settings::deletion::DeletionLimit;
@@ -73,6 +74,11 @@ impl Replica {
         }
 
         self.replica_reads.set_mode(effective.config.read.mode);
+        if self.guards.set(&effective.config) {
+            // Their messages may no longer be held.
+            self.waiting.wake_all();
+            self.readers.wake_all();
+        }
         if let Some(tier) = &self.view.tier {
             tier.set_live_settings(&effective.config);
         }
@@ -121,6 +127,11 @@ impl Replica {
             let checked =
                 self.effective_config().check(&self.view.live_settings(), &key, value.as_deref());
             checked.map_err(|why| Error::LiveSetting { why: why.to_string() })?;
+        }
+        if key.starts_with(guards::SETTINGS_PREFIX) && self.view.level() < level::GUARD_SETTINGS {
+            let needed = level::GUARD_SETTINGS;
+            let why = format!("{key} needs feature level {needed}: upgrade every replica first");
+            return Err(Error::LiveSetting { why });
         }
         // Replicas of earlier releases read fewer spellings of a size.
         let size = value.as_deref().filter(|_| key == "log.retention_bytes");

@@ -4,6 +4,8 @@ pub mod classic_settings;
 pub mod deletion_limits;
 pub mod disk;
 pub(crate) mod error;
+pub(crate) mod guards;
+pub(crate) mod incidents;
 pub mod level_task;
 mod live_settings;
 mod message_reader;
@@ -52,6 +54,8 @@ use crate::monitoring::Metrics;
 use crate::settings::EffectiveConfig;
 use crate::settings::fault::Fault;
 use deletion_limits::LimitsInForce;
+use guards::Switches;
+use incidents::Incidents;
 use reads::ReplicaReads;
 use tunables::Tunables;
 
@@ -144,6 +148,8 @@ pub struct Replica {
     turns: Box<[AtomicU32]>,
     pub(crate) classic_settings: ClassicSettings,
     tunables: RwLock<Arc<Tunables>>,
+    guards: Switches,
+    pub(crate) incidents: Incidents,
     limits: watch::Sender<Arc<LimitsInForce>>,
     stopping: watch::Sender<bool>,
 }
@@ -173,6 +179,8 @@ impl Replica {
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             classic_settings: ClassicSettings::new(effective_config),
             tunables: RwLock::new(Arc::new(tunables::tunables(&merged.config))),
+            guards: Switches::default(),
+            incidents: Incidents::default(),
             limits: watch::Sender::default(),
             stopping: watch::Sender::new(false),
             settings,

@@ -166,6 +166,16 @@ gateway_core::declare_settings! {
         rollout_grace: Duration = "5m" => parse_duration,
             "Time without a member after which a consumer group's filter is retired.\nThe messages that only it wants are then skipped.";
     }
+    guards: GuardConfig {
+        reused_offsets: bool = "true" => parse_bool,
+            "Send a consumer back whose offset is from before a topic's re-creation, a restore or a failover.\nfalse: it skips the new messages below that offset.";
+        handovers: bool = "true" => parse_bool,
+            "After a change of a topic's queues, hold new messages until the earlier ones are consumed.\nfalse: they can be delivered out of order.";
+        rollouts: bool = "true" => parse_bool,
+            "While the members of a consumer group have different filters, keep the messages that any of them\nwants. false: each member skips those that its own filter rejects.";
+        lost_pulls: bool = "true" => parse_bool,
+            "Force a rebalance on a Java 4 or Go consumer whose pulls were lost with a connection.\nfalse: it pauses for 30 s.";
+    }
     // RocketMQ's defaults, except for `max_age`, which it does not have.
     transaction: TransactionConfig {
         #[serde(with = "humantime_serde")]
@@ -274,6 +284,10 @@ pub(super) const LIVE: &[&str] = &[
     "limits.timers_per_second",
     "limits.invisible_min",
     "limits.rollout_grace",
+    "guards.reused_offsets",
+    "guards.handovers",
+    "guards.rollouts",
+    "guards.lost_pulls",
     "transaction.timeout",
     "transaction.check_interval",
     "transaction.check_max",

@@ -53,6 +53,10 @@ impl Config {
         let mut settings = vec![
             ("backup.keep", duration(self.backup.keep)),
             ("backup.url", url(self.backup.url.as_ref())),
+            ("guards.handovers", self.guards.handovers.to_string()),
+            ("guards.lost_pulls", self.guards.lost_pulls.to_string()),
+            ("guards.reused_offsets", self.guards.reused_offsets.to_string()),
+            ("guards.rollouts", self.guards.rollouts.to_string()),
             ("limits.rollout_grace", duration(self.limits.rollout_grace)),
             ("log.retention_grace", duration(self.log.retention_grace)),
             ("log.retention_paused", self.log.retention_paused.to_string()),

@@ -11,6 +11,7 @@ use gateway::{AdminFanout, AdminSwitch, LogLevel, Protected};
 use proto::backup_rpc::backup_server::BackupServer;
 use proto::classic::operations_server::OperationsServer;
 use proto::hop_rpc::classic_pulls_server::ClassicPullsServer;
+use proto::hop_rpc::denials_server::DenialsServer;
 use proto::hop_rpc::replica_reads_server::ReplicaReadsServer;
 use proto::hop_rpc::succession_server::SuccessionServer;
 use proto::limits::GRPC_BYTES;
@@ -104,6 +105,7 @@ pub(super) fn serve(
         .add_service(classic_pulls)
         .add_service(replica_reads)
         .add_service(succession)
+        .add_service(DenialsServer::new(BrokerAdapter::new(Arc::clone(broker))))
         .add_service(handover)
         .add_service(UserRecordService::server(Arc::clone(broker)))
         .add_service(BackupServer::new(backups))

@@ -63,7 +63,7 @@ pub use dead_letters::commands::{
     RedriveToGroup, ResendDeadLetters, SendBack, dead_letter_topic, is_dead_letter_topic,
 };
 pub use deletion::remove::Undrained;
-pub use history::{AdmitReader, EndHistory, RebuildTopic, ResumeHistory};
+pub use history::{AdmitReader, EndHistory, PutFormerReaders, RebuildTopic, ResumeHistory};
 pub use lite::commands::{LiteAction, LiteCommand, LiteStart, SyncLite};
 pub use lite::queues::BLOCK;
 pub use locks::commands::QueueLocks;

@@ -47,6 +47,7 @@ prefixes! {
     ADMISSION = 0x2c, "admission";
     RESUMPTION = 0x2d, "resumption";
     SEND_TOTAL = 0x2e, "send-total";
+    FORMER_READERS = 0x2f, "former-readers";
     TOPIC_METADATA = 0x30, "topic-standing";
     GROUP_METADATA = 0x31, "group-standing";
     NEXT_IDS = 0x32, "next-ids";

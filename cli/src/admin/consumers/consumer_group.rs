@@ -1,6 +1,6 @@
-//! updateSubGroup, deleteSubGroup, getConsumerConfig, consumerProgress.
+//! updateSubGroup, deleteSubGroup, getConsumerConfig.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use clap::{ArgAction, Args};
@@ -12,22 +12,16 @@ use proto::{
     },
     internal::lite::AllGroupAttributes,
     internal::spec::attribute_changes,
-    v2::MessageType,
 };
 use serde_json::{Value, json};
 
-use super::connections::{connections, is_producer};
-use super::rollouts::{self, Rollout};
 use super::{backoff, group_options};
 use crate::{
     admin::{
         metadata::deletion::Deletion,
         session::{Session, change, resolve, specs},
-        topics::{lite, topic},
-        ui::{
-            confirmation::Confirmation,
-            time::{format_time, heading},
-        },
+        topics::lite,
+        ui::confirmation::Confirmation,
     },
     failure::Failure,
     output::{Report, Rows},
@@ -172,158 +166,6 @@ impl DeleteGroup {
             .line(format!("consumer group {} {done}; offsets kept", self.group))
             .note(remains))
     }
-}
-
-#[derive(Debug, Args)]
-pub struct Progress {
-    /// Consumer group [default: one summary line for each].
-    #[arg(short = 'g', long = "groupName")]
-    group: Option<ConsumerGroup>,
-    /// Only this topic.
-    #[arg(short = 't', long = "topic", alias = "topicName")]
-    topic: Option<Topic>,
-}
-
-impl Progress {
-    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        match &self.group {
-            Some(group) => self.of_one(session, group).await,
-            None => self.of_all(session).await,
-        }
-    }
-
-    async fn of_one(&self, session: &Session, group: &ConsumerGroup) -> Result<Report> {
-        // A group whose settings were deleted may still have offsets.
-        let all = queues(session, group.as_str(), None).await?;
-        if all.is_empty() && find(session, group).await?.is_none() {
-            // Broadcasting consumers store neither.
-            let clients = connections(session).await?.connections;
-            if !clients.iter().any(|client| client.group == group.as_str() && !is_producer(client))
-            {
-                bail!(Failure::Rejected(format!("consumer group {group} does not exist")));
-            }
-        }
-        let queues = match &self.topic {
-            Some(topic) => queues(session, group.as_str(), Some(topic)).await?,
-            None => all,
-        };
-        let mut rows = Rows::new([
-            "topic",
-            "broker",
-            "queue",
-            "max offset",
-            "next",
-            "committed",
-            "ready",
-            "in flight",
-            "lag",
-            heading("last time (UTC)"),
-        ]);
-        let mut json = Vec::new();
-        for queue in &queues {
-            rows.push([
-                queue.topic.clone(),
-                queue.broker_name.clone(),
-                queue.queue_id.to_string(),
-                queue.max_offset.to_string(),
-                queue.next_offset.to_string(),
-                queue.committed_offset.to_string(),
-                queue.ready.to_string(),
-                queue.lasting.to_string(),
-                lag(queue).to_string(),
-                format_time(queue.last_consumed_ms),
-            ]);
-            json.push(json!({
-                "topic": queue.topic,
-                "broker": queue.broker_name,
-                "queue": queue.queue_id,
-                "max_offset": queue.max_offset,
-                "next_offset": queue.next_offset,
-                "committed_offset": queue.committed_offset,
-                "ready": queue.ready,
-                "in_flight": queue.lasting,
-                "lag": lag(queue),
-                "at_limit": queue.at_limit,
-                "last_consumed_ms": queue.last_consumed_ms,
-            }));
-        }
-        let total: u64 = queues.iter().map(lag).sum();
-        let mut json = json!({ "group": group.as_str(), "lag": total, "queues": json });
-        let by_priority = lag_by_priority(session, &queues).await;
-        if !by_priority.is_empty() {
-            json["lag_by_priority"] = json!(by_priority);
-        }
-        let rollouts = rollouts::list(session, group, self.topic.as_ref()).await;
-        let rollout_lines = match rollouts {
-            Ok(rollouts) => {
-                json["rollouts"] = rollouts.iter().map(Rollout::json).collect();
-                rollouts.iter().flat_map(Rollout::lines).collect()
-            }
-            Err(error) => vec![format!("warning: rollouts are unknown: {error}")],
-        };
-
-        let mut report = Report::new(json).rows(rows).line(format!("total lag: {total}"));
-        report = rollout_lines.into_iter().fold(report, Report::line);
-        report =
-            super::handovers::note(session, group).await.into_iter().fold(report, Report::line);
-        for (topic, lags) in by_priority {
-            let lags = lags.iter().rev().map(|(priority, lag)| format!("{priority}: {lag}"));
-            report = report
-                .line(format!("lag by priority in {topic}: {}", Vec::from_iter(lags).join(", ")));
-        }
-        Ok(match queues.iter().filter(|queue| queue.at_limit).count() {
-0 => report,
-count => report.line(format!("warning: in-flight limit reached in {count} queue(s); no new messages are delivered there until some are acknowledged (see popInflight)")),
-})
-    }
-
-    async fn of_all(&self, session: &Session) -> Result<Report> {
-        let mut rows = Rows::new(["group", "in order", "attempts", "topics", "in flight", "lag"]);
-        let mut json = Vec::new();
-        let sorted: BTreeMap<_, _> =
-            groups(session).await?.into_iter().map(|group| (group.group.clone(), group)).collect();
-        for (name, group) in sorted {
-            let queues = queues(session, &name, self.topic.as_ref()).await?;
-            let mut topics: Vec<_> = queues.iter().map(|queue| queue.topic.as_str()).collect();
-            topics.sort_unstable();
-            topics.dedup();
-            let in_flight: u64 = queues.iter().map(|queue| queue.lasting).sum();
-            let lag: u64 = queues.iter().map(lag).sum();
-            json.push(json!({
-                "group": name,
-                "fifo": group.fifo,
-                "max_attempts": group.max_attempts,
-                "topics": topics,
-                "in_flight": in_flight,
-                "lag": lag,
-            }));
-            rows.push([
-                name,
-                group.fifo.to_string(),
-                group.max_attempts.to_string(),
-                topics.join(", "),
-                in_flight.to_string(),
-                lag.to_string(),
-            ]);
-        }
-        Ok(Report::new(json!({ "groups": json })).rows(rows))
-    }
-}
-
-/// For each PRIORITY topic among `queues`, the lag by priority over all broker groups.
-async fn lag_by_priority(
-    session: &Session,
-    queues: &[QueueProgress],
-) -> BTreeMap<String, BTreeMap<u32, u64>> {
-    let topics = topic::topics(session).await.unwrap_or_default();
-    let topics = topics.iter().filter(|info| topic::has_type(info, MessageType::Priority));
-    let topics: BTreeSet<_> = topics.map(topic::name).collect();
-    let mut lags = BTreeMap::<_, BTreeMap<_, _>>::new();
-    for queue in queues.iter().filter(|queue| topics.contains(queue.topic.as_str())) {
-        *lags.entry(queue.topic.clone()).or_default().entry(queue.queue_id).or_default() +=
-            lag(queue);
-    }
-    lags
 }
 
 /// A group's progress in each queue, of one topic or of all, sorted.

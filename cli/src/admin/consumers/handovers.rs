@@ -103,7 +103,7 @@ pub(super) fn with_error(report: Report, error: Option<Error>) -> Result<Report>
     }
 }
 
-/// A line for the reports on a consumer group, if messages may wait for a hand-over.
+/// A line for consumerStatus, if messages may wait for a hand-over.
 pub(super) async fn note(session: &Session, group: &ConsumerGroup) -> Option<String> {
     let held = list(session, None, Some(group)).await.ok()?.held;
     let queues = held.iter().filter(|queue| queue.messages > 0).count();

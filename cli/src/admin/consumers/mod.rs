@@ -10,6 +10,8 @@ pub(super) mod group_options;
 pub(super) mod handovers;
 mod held_back;
 pub(super) mod in_flight;
+mod obstacles;
 pub(super) mod offsets;
+pub(super) mod progress;
 mod reset_effect;
 pub(super) mod rollouts;

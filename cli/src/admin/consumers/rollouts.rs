@@ -3,14 +3,13 @@
 
 use anyhow::Result;
 use clap::Args;
-use proto::admin::{ListStatsRequest, ReleaseRolloutRequest, RolloutFilter, RolloutStatus};
+use proto::admin::{GroupStats, ReleaseRolloutRequest, RolloutFilter, RolloutStatus};
 use proto::{ConsumerGroup, Topic};
 use serde_json::{Value, json};
 
 use super::handovers::with_error;
-use crate::admin::session::{Session, if_served};
+use crate::admin::session::Session;
 use crate::admin::ui::confirmation::Confirmation;
-use crate::failure::Failure;
 use crate::output::Report;
 
 #[derive(Debug, Args)]
@@ -48,37 +47,20 @@ impl Release {
 
 /// A rollout on one broker group.
 pub(super) struct Rollout {
-    group: ConsumerGroup,
     broker: String,
     status: RolloutStatus,
 }
 
-/// Earlier releases have no rollouts.
-pub(super) async fn list(
-    session: &Session,
-    group: &ConsumerGroup,
-    topic: Option<&Topic>,
-) -> Result<Vec<Rollout>, Failure> {
-    let mut request = ListStatsRequest::default();
-    request.group = group.to_string();
-    request.with_groups = true;
-    let call = session.call(request, |mut c, r| async move { if_served(c.list_stats(r).await) });
-    let stats = call.await?.unwrap_or_default();
-    Failure::of(stats.error)?;
-
+pub(super) fn list(parts: &[GroupStats], topic: Option<&Topic>) -> Vec<Rollout> {
     let mut rollouts = Vec::new();
-    for part in stats.groups {
-        for status in part.rollouts {
+    for part in parts {
+        for status in &part.rollouts {
             if topic.is_none_or(|topic| topic.as_str() == status.topic) {
-                rollouts.push(Rollout {
-                    group: group.clone(),
-                    broker: part.broker_name.clone(),
-                    status,
-                });
+                rollouts.push(Rollout { broker: part.broker_name.clone(), status: status.clone() });
             }
         }
     }
-    Ok(rollouts)
+    rollouts
 }
 
 impl Rollout {
@@ -102,7 +84,7 @@ impl Rollout {
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
-        let Self { group, broker, status } = self;
+        let Self { broker, status } = self;
         let RolloutStatus { topic, waiting, ordered, filters, .. } = status;
         let bound = if *ordered && *waiting > 0 { "up to " } else { "" };
         let mut lines = vec![format!(
@@ -110,19 +92,6 @@ impl Rollout {
              the same filter"
         )];
         lines.extend(filters.iter().map(describe));
-
-        if let Some(blocked_ms) = status.blocked_ms {
-            let blocking = filters.iter().filter(|filter| filter.blocking);
-            let names = Vec::from_iter(blocking.map(|filter| format!("\"{}\"", filter.expression)));
-            lines.push(format!(
-                "  the order has been waiting for {} s for a member with filter {}",
-                blocked_ms / 1000,
-                names.join(" or ")
-            ));
-            lines.push(format!(
-                "  to skip the messages that only it wants: mqadmin releaseRollout -t {topic} -g {group}"
-            ));
-        }
         lines
     }
 }
@@ -133,5 +102,6 @@ fn describe(filter: &RolloutFilter) -> String {
         None if filter.released => " is released, so other members skip its messages".to_owned(),
         None => String::new(),
     };
-    format!("  filter \"{}\"{note}", filter.expression)
+    let awaited = if filter.blocking { "; the order waits for it" } else { "" };
+    format!("  filter \"{}\"{note}{awaited}", filter.expression)
 }

@@ -322,7 +322,15 @@ impl Access {
             _ => Reason::Authentication,
         };
         self.authorizer.audit.refused(self.subject(), reason, &denial, self.enforced);
-        if self.enforced { Err(denial) } else { Ok(()) }
+        if !self.enforced {
+            return Ok(());
+        }
+
+        if let (Denial::Forbidden { user, permission }, Some(needed)) = (&denial, &self.permissions)
+        {
+            self.authorizer.denied_consumers.note(user, self.source, needed, permission);
+        }
+        Err(denial)
     }
 
     fn check(&self) -> Result<(), Denial> {

@@ -9,7 +9,9 @@ use hmac::{Hmac, KeyInit, Mac};
 use proto::clock;
 use sha1::Sha1;
 
-use super::{Denial, UserStore, clock::ClockRule, principal::Principal};
+use super::{
+    Denial, UserStore, clock::ClockRule, denied_consumers::DeniedConsumers, principal::Principal,
+};
 use crate::audit::Audit;
 
 /// Signatures of unknown users are checked against this key, so that timing does not reveal whether
@@ -41,11 +43,14 @@ pub struct Authorizer {
     clock: ClockRule,
     users: UserStore,
     pub(super) audit: Arc<Audit>,
+    pub(crate) denied_consumers: DeniedConsumers,
 }
 
 impl Authorizer {
     pub(crate) fn new(enforce: bool, clock: ClockRule, audit: Arc<Audit>) -> Arc<Self> {
-        Arc::new(Self { enforce, clock, users: UserStore::default(), audit })
+        let users = UserStore::default();
+        let denied_consumers = DeniedConsumers::default();
+        Arc::new(Self { enforce, clock, users, audit, denied_consumers })
     }
 
     /// The users that requests are checked against.

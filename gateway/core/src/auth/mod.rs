@@ -9,6 +9,7 @@ mod authorizer;
 mod clock;
 mod config;
 mod declared;
+mod denied_consumers;
 pub mod keys;
 pub(crate) mod limit;
 mod principal;

@@ -1,5 +1,6 @@
 //! Connected clients: their Telemetry streams, and the sessions that report them to leaders.
 
+pub(crate) mod denials;
 pub(crate) mod registry;
 pub(crate) mod session;
 pub mod settings;

@@ -41,6 +41,7 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
             | "raftmq.hop.v1.Acks"
             | "raftmq.hop.v1.ClassicCalls"
             | "raftmq.hop.v1.ClassicPulls"
+            | "raftmq.hop.v1.Denials"
             | "raftmq.hop.v1.ReplicaReads"
             | "raftmq.hop.v1.Succession"
             | "raftmq.placement.v1.Handover"

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::{StreamExt, stream};
-use gateway_core::{Caller, remoting::RemotingRoute};
+use gateway_core::{Caller, Local, remoting::RemotingRoute};
 use proto::{
     BrokerName, ConsumerGroup, Queue, acl::Actions, classic::request::Operation, users::Permission,
 };
@@ -47,7 +47,8 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    /// `None` for other clients, and on a node whose clients may pull at other broker groups' nodes.
+    /// `None` for other clients, while the guard is off, and on a node whose clients may pull at other
+    /// broker groups' nodes.
     pub(super) fn of(call: &Call, group: &ConsumerGroup) -> Option<Self> {
         let server = &call.server;
         let may_consume = call.caller.may(&Permission::group(group.as_str(), Actions::SUB));
@@ -56,7 +57,7 @@ impl Consumer {
         }
 
         Some(Self {
-            library: Library::of(&call.frame.language)?,
+            library: Library::of(&call.frame.language).filter(|_| is_enabled(server))?,
             broker: server.leaders.own_group()?.clone(),
             server: Arc::clone(server),
             connection: Arc::clone(&call.connection),
@@ -119,6 +120,10 @@ impl Consumer {
         let broker = self.broker.clone();
         let state = self.connection.pull_state(&CursorKey { group, broker, queue: queue.clone() });
 
+        // A route can lead a client back to a connection that it has left for the crashed replica.
+        let is_outdated = state.is_idle && self.server.replicas.recent_crash().is_some();
+        let state = if is_outdated { PullState::default() } else { state };
+
         // The next pull will be refused, even if the last one was served.
         if self.is_unregistered() {
             return PullState { is_served: false, needs_heartbeat: true, ..state };
@@ -149,6 +154,19 @@ impl Consumer {
         self.connection.lost_pull_checks.is_slow()
     }
 
+    /// Logs and counts a forced rebalance. False if the guard was turned off since the check began.
+    pub(super) fn announce_rebalance(&self, reason: &str) -> bool {
+        let replica = self.server.leaders.replica_of(&self.broker);
+        let Some(replica) = replica.filter(|replica| replica.forces_rebalances()) else {
+            return false;
+        };
+
+        let registered_id = self.server.clients.client_id(self.connection.id);
+        let client = registered_id.unwrap_or_else(|| self.connection.peer.to_string());
+        replica.note_forced_rebalance(&self.group, &client, reason);
+        true
+    }
+
     /// Asks the client to rebalance.
     pub(super) fn notify(&self) {
         self.connection.send(rebalance_notification(self.group.as_str()));
@@ -160,4 +178,10 @@ impl Consumer {
             self.notify();
         }
     }
+}
+
+/// Whether this node is a broker with `guards.lost_pulls` on.
+pub(super) fn is_enabled(server: &Server) -> bool {
+    let replica = server.leaders.own_group().and_then(|own| server.leaders.replica_of(own));
+    replica.is_some_and(Local::forces_rebalances)
 }

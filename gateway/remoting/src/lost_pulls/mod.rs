@@ -11,8 +11,8 @@
 //!    ([`readers`], [`service`]).
 //! 3. A queue that the client holds, does not pull and has no open pull for has lost its pull
 //!    ([`suspects`]).
-//! 4. The replica omits the client from the member lists on that connection until it has dropped
-//!    those queues, and then lets it take them again ([`rebalance`]).
+//! 4. Once the client has run out of work, the replica omits it from the member lists on that
+//!    connection until it has dropped those queues, and then lets it take them again ([`rebalance`]).
 //!
 //! Invariants:
 //! - only requests that were read get a response, on their own connection;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use proto::Queue;
 use tokio::time::sleep;
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::{
     checks::{Check, NOTIFICATION_INTERVAL},
@@ -35,9 +35,11 @@ pub(super) async fn force(
     suspects: &mut Suspects,
     before: &Report,
 ) -> Result<(), NoReport> {
-    let peer = consumer.connection.peer;
-    let group = &consumer.group;
-    info!(%peer, %group, queues = lost.len(), "a consumer has lost pulls; forcing a rebalance");
+    let reason =
+        format!("it no longer pulls {} of its queues, and has run out of work", lost.len());
+    if !consumer.announce_rebalance(&reason) {
+        return Ok(());
+    }
 
     let mut result = drop_and_restore(consumer, lost, suspects, before).await;
     if result == Err(NoReport::Refused) {
@@ -51,10 +53,10 @@ pub(super) async fn force(
 }
 
 /// The same for a client that gives no report. It also makes the client send a heartbeat.
-pub(super) async fn force_blindly(consumer: &Consumer) {
-    let peer = consumer.connection.peer;
-    let group = &consumer.group;
-    info!(%peer, %group, "a consumer may have lost pulls; forcing a rebalance");
+pub(super) async fn force_blindly(consumer: &Consumer, reason: &str) {
+    if !consumer.announce_rebalance(reason) {
+        return;
+    }
 
     omit_blindly(consumer).await;
     stop_omitting(consumer);

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::{ConsumerGroup, Queue};
+use proto::{ConsumerGroup, Queue, remoting};
 use tokio::time::sleep;
 
 use super::{
@@ -23,6 +23,8 @@ const JAVA_GRACE: Duration = Duration::from_millis(1200);
 const GO_GRACE: Duration = Duration::from_millis(3200);
 /// The time that a client has to begin its next pull after a response.
 const PULL_DELAY: Duration = Duration::from_millis(200);
+/// A consumer that needs longer than this for its buffered messages has work.
+const MAX_WORK_TIME: Duration = Duration::from_secs(1);
 /// A consumer that is just starting can ask for the members this long before its first heartbeat.
 const FIRST_HEARTBEAT_DELAY: Duration = Duration::from_millis(500);
 /// A client can dial again this long before a replica notices the crash.
@@ -52,7 +54,8 @@ pub(crate) fn start_without_members(call: &Call, group: &ConsumerGroup) {
 
 /// For a consumer's periodic commit: if it does not pull that queue here, it has done so elsewhere.
 pub(crate) fn start_after_commit(call: &Call, key: &CursorKey) {
-    if !call.connection.pull_state(key).is_served
+    let state = call.connection.pull_state(key);
+    if (!state.is_served || state.is_idle)
         && let Some(consumer) = Consumer::of(call, &key.group)
         && consumer.broker == key.broker
         && !consumer.seen().is_pulled(&key.queue)
@@ -120,17 +123,21 @@ async fn first_report(consumer: &mut Consumer) -> Result<Report, NoReport> {
         result = consumer.guess_id_and_report().await;
     }
 
-    let is_likely_lost = match result {
-        // All its registrations were lost, so its pulls would be refused until its next heartbeat.
+    let sign_of_loss = match result {
         Err(NoReport::UnknownId) => {
             sleep(FIRST_HEARTBEAT_DELAY).await;
-            !consumer.is_member()
+            let reason =
+                "it is registered nowhere, so its pulls are refused until its next heartbeat";
+            (!consumer.is_member()).then_some(reason)
         }
-        Err(NoReport::Refused) => follows_crash(consumer),
+        Err(NoReport::Refused) => {
+            let reason = "it has dialled again after a crash, and cannot report its queues";
+            follows_crash(consumer).then_some(reason)
+        }
         Ok(_) | Err(NoReport::Failed) => return result,
     };
-    if is_likely_lost {
-        rebalance::force_blindly(consumer).await;
+    if let Some(reason) = sign_of_loss {
+        rebalance::force_blindly(consumer, reason).await;
     }
     consumer.report_patiently().await
 }
@@ -164,12 +171,39 @@ async fn watch_queues(
 
         let report = consumer.report_patiently().await?;
         suspects.update(&consumer.seen(), &report);
+        if !is_worth_a_rebalance(consumer, &suspects.starved(unpulled.clone(), &report), &report) {
+            continue;
+        }
+
+        let Some(report) = report_without_work(consumer, report).await? else { continue };
+        suspects.update(&consumer.seen(), &report);
         let lost = suspects.starved(unpulled.clone(), &report);
         if is_worth_a_rebalance(consumer, &lost, &report) {
             rebalance::force(consumer, &lost, &mut suspects, &report).await?;
         }
     }
     Ok(())
+}
+
+/// A report from after the consumer has finished all messages of `first`; `None` if that takes long.
+/// A rebalance drops all queues, so it would repeat such work, or let another member overtake it.
+async fn report_without_work(
+    consumer: &Consumer,
+    first: Report,
+) -> Result<Option<Report>, NoReport> {
+    if !first.has_work_from(&first) {
+        return Ok(Some(first));
+    }
+
+    let started = Instant::now();
+    while started.elapsed() < MAX_WORK_TIME {
+        sleep(PULL_DELAY).await;
+        let report = consumer.report_patiently().await?;
+        if !report.has_work_from(&first) {
+            return Ok(Some(report));
+        }
+    }
+    Ok(None)
 }
 
 async fn without_open_pull(consumer: &Consumer, mut queues: Vec<Queue>) -> Vec<Queue> {
@@ -198,11 +232,14 @@ fn grace(consumer: &Consumer, report: &Report) -> Duration {
     }
 }
 
-/// After a rebalance, an orderly Go consumer pauses in all its queues until it next renews its
-/// locks, for up to 20 s. That is better than waiting only if it has lost half of its pulls.
 fn is_worth_a_rebalance(consumer: &Consumer, lost: &[Queue], report: &Report) -> bool {
-    if consumer.library == Library::Go && report.is_orderly {
-        return !lost.is_empty() && 2 * lost.len() >= report.queues.len();
+    // Retries are delayed anyway, so they can wait for the timeout of their pull.
+    if lost.iter().all(|queue| remoting::retrying_group(&queue.topic).is_some()) {
+        return false;
     }
-    !lost.is_empty()
+
+    // After a rebalance, an orderly Go consumer pauses in all its queues until it next renews its
+    // locks, for up to 20 s. That is better than waiting only if it has lost half of its pulls.
+    let awaits_locks = consumer.library == Library::Go && report.is_orderly;
+    !awaits_locks || 2 * lost.len() >= report.queues.len()
 }

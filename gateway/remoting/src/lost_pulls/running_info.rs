@@ -49,6 +49,16 @@ pub(super) struct Report {
     pub(super) queues: HashMap<(BrokerName, Queue), HeldQueue>,
 }
 
+impl Report {
+    /// Whether any message of an earlier report is still unfinished, in any broker group.
+    pub(super) fn has_work_from(&self, earlier: &Self) -> bool {
+        self.queues.iter().filter(|(_, held)| !held.dropped).any(|(queue, held)| {
+            let then = earlier.queues.get(queue).and_then(HeldQueue::unfinished);
+            held.unfinished().zip(then).is_some_and(|((lowest, _), (_, highest))| lowest <= highest)
+        })
+    }
+}
+
 /// A queue that the consumer holds.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -58,8 +68,12 @@ pub(super) struct HeldQueue {
     pub(super) last_pull_timestamp: i64,
     /// The messages that were pulled, and are not consumed yet.
     pub(super) cached_msg_count: u64,
+    pub(super) cached_msg_min_offset: i64,
+    pub(super) cached_msg_max_offset: i64,
     /// The messages that an orderly listener is handling.
     pub(super) transaction_msg_count: u64,
+    pub(super) transaction_msg_min_offset: i64,
+    pub(super) transaction_msg_max_offset: i64,
     pub(super) locked: bool,
     /// The client has stopped consuming the queue. Java misspells the name.
     #[serde(alias = "droped")]
@@ -70,6 +84,17 @@ impl HeldQueue {
     /// Whether neither the client nor its broker has an offset to resume at.
     pub(super) fn lacks_offset(&self) -> bool {
         self.commit_offset == -1
+    }
+
+    /// The lowest and the highest offset of the messages that are buffered, or are being handled.
+    fn unfinished(&self) -> Option<(i64, i64)> {
+        let buffered = (self.cached_msg_count > 0)
+            .then_some((self.cached_msg_min_offset, self.cached_msg_max_offset));
+        let handled = (self.transaction_msg_count > 0)
+            .then_some((self.transaction_msg_min_offset, self.transaction_msg_max_offset));
+
+        let ranges = buffered.into_iter().chain(handled);
+        ranges.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))
     }
 }
 

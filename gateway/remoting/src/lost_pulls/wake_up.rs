@@ -13,6 +13,7 @@ use std::{
 use proto::classic::{Client, Consumer};
 use tokio::time::{sleep, sleep_until};
 
+use super::consumer::is_enabled;
 use super::running_info::{Library, PUSH_CONSUMER, rebalance_notification};
 use crate::server::Server;
 
@@ -35,7 +36,7 @@ pub(crate) async fn run(server: Arc<Server>) {
         let mut crashes = server.replicas.crashes();
         while crashes.changed().await.is_ok() {
             let until = Instant::now() + WAKE_UP_TIME;
-            while Instant::now() < until {
+            while Instant::now() < until && is_enabled(&server) {
                 // Also before the first round: a request that still reaches the dying replica blocks
                 // the client's rebalance for 3 s.
                 sleep(ROUND_INTERVAL).await;

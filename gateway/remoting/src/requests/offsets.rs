@@ -36,7 +36,7 @@ pub(crate) async fn query(call: &mut Call) -> Outcome {
     let query =
         classic::QueryOffset { group: group.to_string(), queue: wire(&queue), zero_if_young };
     let key = CursorKey { group, broker: call.broker_group().await?, queue };
-    let reader = call.connection.identity.anonymous();
+    let reader = call.connection.identity.lookup_reader();
     let found = call.server.leaders.call_as_reader(
         &call.caller,
         &key.broker,
@@ -219,7 +219,7 @@ async fn bounds(call: &mut Call, wanted: Wanted) -> Result<Response, Rejection> 
     call.authorize("QueryOffset", [on_topic(&queue.topic, READ)])?;
 
     // Applications also ask for the end to measure their lag.
-    let mut reader = call.connection.identity.anonymous();
+    let mut reader = call.connection.identity.lookup_reader();
     reader.is_seeking = wanted != Wanted::End;
 
     let time_ms = if let Wanted::Time(time) = wanted { Some(time) } else { None };

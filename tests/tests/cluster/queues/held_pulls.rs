@@ -7,6 +7,8 @@ use tests::{Cluster, eventually};
 
 use super::classic::{Client, bodies, number};
 use super::{A, B, TOPIC, admin, until_done};
+use crate::operations::prometheus::{assert_fire, scrape_instances};
+use crate::remoting::obstacles::until_obstacle;
 
 const PULL_NOT_FOUND: i32 = 19;
 
@@ -87,6 +89,7 @@ async fn filtered_messages_need_no_commit() {
         old.connection.ok(send.with("i", "TAGS\u{1}paid").with_body("paid".to_owned())).await;
         old.send(0..1, 2, "filtered").await;
         assert_eq!(old.commit(0, 0).await.code, 0);
+        admin(&cluster, "updateSubGroup -g billing -o true").await;
         let mut new = reassign(&cluster, &mut old).await;
 
         let at_end = old.about(11, 0).with("queueOffset", 5).with("maxMsgNums", 32);
@@ -127,4 +130,76 @@ async fn messages_before_the_start_of_a_consumer_need_no_commit() {
         }
         cluster.finish().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pull_consumer_that_never_commits_goes_on_once_it_has_read_or_passed_the_old_queue() {
+    for reads in [true, false] {
+        let (cluster, mut old) = start(1).await;
+        assert_eq!(old.commit(0, 0).await.code, 0);
+        let mut new = reassign(&cluster, &mut old).await;
+        if reads {
+            assert_eq!(bodies(&old.pull(0, 0).await), ["before-0-0", "before-0-1"]);
+        }
+        assert_held(&cluster, &mut new).await;
+
+        assert_eq!(old.pull(0, 2).await.code, PULL_NOT_FOUND);
+        until_delivered(&mut new).await;
+        cluster.finish().await;
+    }
+}
+
+/// `ledger` is ordered and waits for ever. `billing` gets some time to commit, as it has done before.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_ordered_consumer_group_waits_for_its_commits_for_ever() {
+    let (cluster, mut old) = start(1).await;
+    admin(&cluster, "updateSubGroup -g ledger -o true").await;
+    let mut old_ledger = Client::of(&cluster, A, "ledger").await;
+    for client in [&mut old_ledger, &mut old] {
+        assert_eq!(client.commit(0, 1).await.code, 0);
+    }
+
+    let mut new = reassign(&cluster, &mut old).await;
+    let mut new_ledger = Client::of(&cluster, B, "ledger").await;
+    for client in [&mut old_ledger, &mut old] {
+        assert_eq!(client.pull(0, 2).await.code, PULL_NOT_FOUND);
+    }
+    assert_held(&cluster, &mut new).await;
+
+    assert_eq!(new_ledger.pull(0, 0).await.code, PULL_NOT_FOUND);
+    until_delivered(&mut new).await;
+    assert_eq!(new_ledger.pull(0, 0).await.code, PULL_NOT_FOUND);
+
+    assert_eq!(old_ledger.commit(0, 2).await.code, 0);
+    until_delivered(&mut new_ledger).await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_is_reported_and_can_be_turned_off() {
+    let (cluster, mut old) = start(1).await;
+    assert_eq!(old.commit(0, 0).await.code, 0);
+    let mut new = reassign(&cluster, &mut old).await;
+    let holder = &cluster.groups[1].nodes[0];
+    let instances = [holder.addresses.metrics];
+    let healthy = scrape_instances(&instances).await;
+
+    new.join("CLUSTERING").await;
+    assert_held(&cluster, &mut new).await;
+    assert_eq!(until_obstacle(&cluster, "billing", "handover").await["broker"], B);
+    assert_held(&cluster, &mut new).await;
+    holder.says(0, "2 earlier messages in other queues are not consumed").await;
+
+    let age = "raftmq_handover_blocked_seconds";
+    eventually("the hold ages", DRAIN, async || {
+        let seconds = holder.metric(age).await.map_err(|error| error.to_string())?;
+        (seconds >= 1.0).then_some(()).ok_or(seconds.to_string())
+    })
+    .await;
+    let blocked = scrape_instances(&instances).await;
+    assert_fire(&healthy, &blocked, &[age], 305, &["HandoverBlocked"]);
+
+    admin(&cluster, "updateBrokerConfig -k guards.handovers -v false").await;
+    until_delivered(&mut new).await;
+    cluster.finish().await;
 }

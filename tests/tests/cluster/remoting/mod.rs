@@ -9,12 +9,14 @@ mod dialects;
 mod failover;
 mod frames;
 mod java;
+mod later_readers;
 mod lookups;
 mod lost_pulls;
 mod many_groups;
 pub(crate) mod messages;
 mod metadata;
 mod monitoring;
+pub(crate) mod obstacles;
 mod operating;
 pub(crate) mod pop;
 mod pulls;
@@ -67,6 +69,18 @@ pub(crate) fn commit(offset: u64) -> Frame {
 
 pub(crate) fn heartbeat(client: &str) -> Frame {
     subscriptions::subscribe(client, "*", 5)
+}
+
+/// The heartbeat of a push consumer. `model` is CLUSTERING or BROADCASTING.
+pub(crate) fn push_heartbeat(client: &str, group: &str, model: &str) -> Frame {
+    let consumer = json!({
+        "groupName": group,
+        "consumeType": "CONSUME_PASSIVELY",
+        "messageModel": model,
+        "subscriptionDataSet": [{ "topic": TOPIC, "subString": "*", "subVersion": 5 }],
+    });
+    Frame::new(34)
+        .with_body(json!({ "clientID": client, "consumerDataSet": [consumer] }).to_string())
 }
 
 fn locks(code: i32, client: &str) -> Frame {

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use proto::remoting::Frame;
 use raftmq_client::{ClientConfig, FilterExpression, PullConsumer};
-use serde_json::json;
 use tests::{Cluster, cluster::DRAIN};
 
 use super::{
     GROUP, TOPIC, commit, committed, consumers::next_reset, heartbeat, of_queue, open_served, pull,
-    send,
+    push_heartbeat, send,
 };
 use crate::delivery::admin;
+use crate::remoting::obstacles::until_obstacle;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_for_the_old_topic_does_not_land_in_the_new_one() {
@@ -126,18 +126,27 @@ async fn the_stuck_queues_of_a_topic_share_a_reset() {
     cluster.finish().await;
 }
 
-/// A topic that had 40 messages, and has 30 others now.
-async fn recreated(replicas: u64) -> Cluster {
-    let cluster = Cluster::of(replicas).start().await;
+/// A topic that had 40 messages, and has 30 others now. The old one was read by these clients of
+/// `billing`.
+pub(super) async fn recreated(cluster: Cluster, former_clients: &[&str]) -> Cluster {
+    let address = cluster.leader().await.0.addresses.client;
     for count in [40, 30] {
         cluster.topic(TOPIC, 1).await;
-        let mut producer = open_served(cluster.leader().await.0.addresses.client).await;
+        let mut producer = open_served(address).await;
         for _ in 0..count {
             producer.ok(send(TOPIC, "body")).await;
         }
-        if count == 40 {
-            admin(&cluster, &format!("deleteTopic -t {TOPIC} --yes")).await;
+        if count == 30 {
+            break;
         }
+
+        let mut readers = Vec::new();
+        for client in former_clients {
+            let mut reader = open_served(address).await;
+            reader.ok(heartbeat(client)).await;
+            readers.push(reader);
+        }
+        admin(&cluster, &format!("deleteTopic -t {TOPIC} --yes")).await;
     }
 
     cluster.replicas_agree().await;
@@ -145,13 +154,13 @@ async fn recreated(replicas: u64) -> Cluster {
 }
 
 #[track_caller]
-fn assert_sent_to(response: &Frame, offset: &str) {
+pub(super) fn assert_sent_to(response: &Frame, offset: &str) {
     assert_eq!((response.code, response.field("nextBeginOffset")), (21, Some(offset)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_member_is_sent_back_once_whichever_replica_leads() {
-    let cluster = recreated(3).await;
+    let cluster = recreated(Cluster::of(3).start().await, &["early", "late", "cache"]).await;
     let (leader, status) = cluster.leader().await;
     let followers = cluster.followers().await;
 
@@ -164,36 +173,31 @@ async fn each_member_is_sent_back_once_whichever_replica_leads() {
 
     leader.kill();
     cluster.leader_after(status.term).await;
-    for address in [
+    let addresses = [
         followers[0].addresses.client,
         followers[1].addresses.client,
         cluster.nameservers[0].address,
-    ] {
-        // Go pulls and commits before its next heartbeat.
+    ];
+    for (stale, address) in (20..).zip(addresses) {
+        // Go pulls and commits before its next heartbeat. That neither clears it nor moves the offset.
         let mut late = open_served(address).await;
-        late.send(commit(20).one_way()).await;
-        assert_eq!(late.call(pull(20)).await.code, 24);
+        late.send(commit(stale).one_way()).await;
+        let with_commit = pull(stale).with("sysFlag", 5).with("commitOffset", stale);
+        late.ok(with_commit.clone()).await;
+        assert_ne!(late.call(commit(stale)).await.code, 0);
         late.ok(heartbeat("late")).await;
-        assert_sent_to(&late.call(pull(20).with("sysFlag", 5).with("commitOffset", 20)).await, "4");
+        assert_sent_to(&late.call(with_commit).await, "4");
         assert_eq!(committed(&mut late).await, "4");
 
         let mut early = open_served(address).await;
-        assert_eq!(early.call(pull(10)).await.code, 24);
+        early.ok(pull(10)).await;
         early.ok(heartbeat("early")).await;
         early.ok(pull(10)).await;
     }
 
     // A broadcasting consumer of Java 4 follows only an empty response, and ignores the group's offset.
-    let subscriptions = json!([{ "topic": TOPIC, "subString": "*", "subVersion": 5 }]);
-    let consumer = json!({
-        "groupName": GROUP,
-        "consumeType": "CONSUME_PASSIVELY",
-        "messageModel": "BROADCASTING",
-        "subscriptionDataSet": subscriptions,
-    });
-    let body = json!({ "clientID": "cache", "consumerDataSet": [consumer] }).to_string();
     let mut cache = open_served(followers[0].addresses.client).await;
-    cache.ok(Frame { version: 401, ..Frame::new(34) }.with_body(body)).await;
+    cache.ok(Frame { version: 401, ..push_heartbeat("cache", GROUP, "BROADCASTING") }).await;
     // A monitor in its process asks for the start, which is no seek.
     cache.ok(of_queue(31)).await;
     // A push consumer may send its filter with a pull.
@@ -208,29 +212,69 @@ async fn each_member_is_sent_back_once_whichever_replica_leads() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_offset_that_was_looked_up_is_accepted_in_both_protocols() {
-    let cluster = recreated(1).await;
+    let cluster = recreated(Cluster::of(1).start().await, &["former"]).await;
     let nameserver = &cluster.nameservers[0];
-
-    // Opening a connection looks up the end.
-    assert_eq!(open_served(nameserver.address).await.call(pull(30)).await.code, 19);
-    let mut seeking = open_served(nameserver.address).await;
-    assert_sent_to(&seeking.call(pull(12)).await, "0");
-    seeking.ok(of_queue(31)).await;
-    seeking.ok(pull(12)).await;
 
     let stale = nameserver.rpc();
     let queue = stale.query_route(TOPIC).await.unwrap().remove(0);
     stale.pull(GROUP, &queue, 12, Duration::ZERO).await.unwrap_err();
     stale.update_offset(GROUP, &queue, 12).await.unwrap_err();
-    stale.pull(GROUP, &queue, 0, Duration::ZERO).await.unwrap();
-    stale.update_offset(GROUP, &queue, 12).await.unwrap();
+
+    // The lookup comes over another connection, as with the VIP channel.
+    let mut seeking = open_served(nameserver.address).await;
+    seeking.ok(heartbeat("former")).await;
+    assert_sent_to(&seeking.call(pull(12)).await, "0");
+    open_served(nameserver.address).await.ok(of_queue(31)).await;
+    seeking.ok(pull(12)).await;
 
     let config = ClientConfig::new(&nameserver.address.to_string()).unwrap();
-    let consumer = PullConsumer::builder(config, "seeking").build().await.unwrap();
+    let consumer = PullConsumer::builder(config, GROUP).build().await.unwrap();
     let queues = consumer.message_queues(TOPIC).await.unwrap();
     consumer.assign(TOPIC, &queues, FilterExpression::all()).await.unwrap();
     consumer.seek(&queues[0], 25).unwrap();
     assert_eq!(consumer.poll(DRAIN).await.unwrap().len(), 5);
     consumer.close().await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rewind_is_reported_and_can_be_turned_off() {
+    let cluster = recreated(Cluster::of(1).start().await, &["first", "second"]).await;
+    let node = &cluster.nodes[0];
+    let mut first = open_served(node.addresses.client).await;
+    first.ok(heartbeat("first")).await;
+    for _ in 0..3 {
+        assert_sent_to(&first.call(pull(20)).await, "0");
+    }
+
+    node.says(0, "the client read a deleted topic").await;
+    let log = node.process().log();
+    let lines = Vec::from_iter(log.lines().filter(|line| line.contains("reused_offsets")));
+    assert!(
+        matches!(lines[..], [line] if line.contains(GROUP) && line.contains("first")),
+        "{lines:?}"
+    );
+    assert!(node.metric("raftmq_guard_actions_total").await.unwrap() >= 3.0);
+    assert_eq!(until_obstacle(&cluster, GROUP, "sent_back").await["client"], "first");
+
+    // A reader that has gone on meanwhile is not sent back later.
+    admin(&cluster, "updateBrokerConfig -k guards.reused_offsets -v false").await;
+    first.ok(pull(20)).await;
+    admin(&cluster, "updateBrokerConfig -k guards.reused_offsets -v true").await;
+    first.ok(pull(25)).await;
+
+    let mut second = open_served(node.addresses.client).await;
+    second.ok(heartbeat("second")).await;
+    assert_sent_to(&second.call(pull(20)).await, "0");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broadcasting_consumer_that_was_stopped_for_the_deletion_is_sent_back() {
+    let cluster = recreated(Cluster::of(1).start().await, &[]).await;
+    let mut cache = open_served(cluster.nodes[0].addresses.client).await;
+    cache.ok(Frame { version: 477, ..push_heartbeat("cache", GROUP, "BROADCASTING") }).await;
+
+    assert_sent_to(&cache.call(pull(20)).await, "0");
     cluster.finish().await;
 }

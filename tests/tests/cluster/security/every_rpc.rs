@@ -18,12 +18,13 @@ use super::raw::{Call, GROUP, TOPIC, all_calls};
 use super::{DEADLINE, client, until_sent};
 
 /// Parts of the paths that only nodes may call.
-const NODES: [&str; 16] = [
+const NODES: [&str; 17] = [
     ".Acks/",
     ".ClassicCalls/",
     ".ClassicPulls/",
     ".Handover/",
     ".ReplicaReads/",
+    ".Denials/",
     ".Succession/",
     ".Forward/",
     ".Operations/",

@@ -14,6 +14,7 @@ use super::steps::{
     BROKER, HOUR, POLL, QUEUES, TOPIC, assert_all, assert_read_failed, message, number, pull,
 };
 use super::{Site, assert_has, start};
+use crate::remoting::obstacles::until_obstacle;
 use crate::remoting::{self, open_served};
 
 async fn skip(site: &Site, object: &Path) -> Result<DamagedObject, String> {
@@ -44,6 +45,12 @@ async fn blocks_until_skipped(site: &Site, object: &Path, problem: &str, count: 
     site.receives("billing", (0..count).filter(|n| n % QUEUES != 0), 1).await;
     let blocked = site.cluster.consumer("billing", TOPIC).receive(32, HOUR, POLL).await;
     assert_read_failed(&blocked.unwrap_err());
+
+    let mut member = open_served(rpc.address()).await;
+    member.ok(remoting::heartbeat("member")).await;
+    let obstacle = until_obstacle(&site.cluster, "billing", "unreadable_object").await;
+    assert_has(obstacle["reason"].as_str().unwrap(), problem);
+    drop(member);
 
     assert!(skip(site, object).await.unwrap().skipped);
     let lost = range.last_offset + 1;

@@ -29,7 +29,7 @@ pub(super) async fn change(
 async fn perform(broker: &Broker, request: ChangeRequest, deadline: Instant) -> Result<(), Error> {
     let missing = Error::BadSetting { field: "change", why: "is missing" };
     match request.change.ok_or(missing)? {
-        Change::DeleteTopic(topic) => broker.catalog.delete_topic(topic.parse()?, deadline).await,
+        Change::DeleteTopic(topic) => broker.drop_topic(topic.parse()?, deadline).await,
         Change::DeleteGroup(group) => broker.catalog.delete_group(group.parse()?, deadline).await,
         Change::SwitchGroup(switch) => {
             let admin::SwitchGroup { group, enabled, version } = switch;

@@ -110,7 +110,7 @@ fn group_stats(
     broker: &Broker,
     group: &ConsumerGroup,
     only: Option<&Topic>,
-    with_holders: bool,
+    in_detail: bool,
 ) -> Result<GroupStats, Error> {
     let view = &broker.view;
     let mut stats = GroupStats::default();
@@ -127,7 +127,7 @@ fn group_stats(
         sum.in_flight += backlog.in_flight;
         let unconsumed = at.committed.max(at.min)..at.max;
         sum.age_ms = sum.age_ms.max(broker.age_of(&topic, at.queue, unconsumed, now)?);
-        if with_holders && !is_lite(at.queue) {
+        if in_detail && !is_lite(at.queue) {
             stats.holders.extend(holder(broker, group, &Queue { topic, id: at.queue }));
         }
     }
@@ -145,6 +145,7 @@ fn group_stats(
         stats.pending_dead_letters = view.read(|state| state.pending_dead_letters(&letters));
     }
     stats.rollouts = broker.rollouts.statuses(group);
+    stats.diagnosis = in_detail.then(|| broker.diagnose(group, only)).transpose()?;
     stats.has_retry_topic = view.topic(&remoting::retry_topic(group)).is_some();
     stats.classic_max_attempts = broker.clients.activity.max_attempts(group);
     Ok(stats)

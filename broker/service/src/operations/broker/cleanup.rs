@@ -38,6 +38,7 @@ pub async fn run(broker: Arc<Broker>) {
                     broker.remove_deleted_series();
                     broker.prune_leader_tables();
                     broker.rollouts.prune_members();
+                    broker.replica.incidents.prune();
                 })
                 .await;
             }

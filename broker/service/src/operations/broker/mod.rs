@@ -1,6 +1,7 @@
 //! Assembles the features, and holds the operations that span them.
 
 pub mod cleanup;
+mod diagnosis;
 mod remove_topic;
 pub mod rollouts;
 mod runtime;

@@ -13,6 +13,12 @@ use crate::machine::{Command, Rejection, RemoveDrainedTopic, RetireTopic, Undrai
 use crate::replica::Error;
 
 impl Broker {
+    /// Removes the topic with everything in it.
+    pub(crate) async fn drop_topic(&self, topic: Topic, deadline: Instant) -> Result<(), Error> {
+        let deletion = self.catalog.delete_topic(topic.clone(), deadline);
+        self.offsets.deleting_topic(&topic, deletion, deadline).await
+    }
+
     /// The topic must be closed here, unless it is internal, and must have no pending work.
     pub(crate) async fn remove_drained_topic(
         &self,
@@ -33,7 +39,8 @@ impl Broker {
         } else {
             Command::RetireTopic(RetireTopic { topic: topic.clone() }).encode()
         };
-        self.replica.submit(command, deadline).await?;
+        let removal = async { self.replica.submit(command, deadline).await.map(drop) };
+        self.offsets.deleting_topic(&topic, removal, deadline).await?;
         tracing::info!(%topic, "topic retired from this broker group");
         Ok(())
     }

@@ -42,6 +42,7 @@ impl Broker {
         } else {
             self.add_lags(&groups, &mut stats, &mut more)?;
             self.add_rollouts(&mut more);
+            self.add_handovers(&mut more);
             self.add_dead_letters(&groups, &mut stats, &mut more);
             self.add_topics(&mut stats, &mut more);
         }
@@ -117,6 +118,15 @@ impl Broker {
         let omitted = keep_largest(&mut more.blocked_rollouts, |seconds| *seconds);
         more.omitted.insert("blocked_rollout", omitted);
         more.omitted.insert("rollout", keep_largest(&mut more.rollouts, |waiting| *waiting));
+    }
+
+    fn add_handovers(&self, more: &mut TypeStats) {
+        for (key, hold) in self.handover.holds() {
+            more.blocked_handovers.insert((key.group, key.topic), hold.stalled_for.as_secs());
+        }
+
+        let omitted = keep_largest(&mut more.blocked_handovers, |seconds| *seconds);
+        more.omitted.insert("blocked_handover", omitted);
     }
 
     fn add_dead_letters(

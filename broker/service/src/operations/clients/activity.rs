@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
 
-use proto::{ClientId, ConsumerGroup, Queue, Topic, internal::Unpoisoned};
+use proto::{ClientId, ConsumerGroup, Queue, QueueId, Topic, internal::Unpoisoned};
 
 use super::Names;
 
@@ -13,9 +13,15 @@ const MAX_ENTRIES: usize = 262_144;
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerActivity(Mutex<Tables>);
 
+/// The last known client that has pulled each queue of a topic.
+type Pullers = HashMap<(ConsumerGroup, QueueId), Option<ClientId>>;
+
 #[derive(Debug, Default)]
 struct Tables {
-    last_pullers: HashMap<(ConsumerGroup, Queue), ClientId>,
+    last_pullers: HashMap<Topic, Pullers>,
+    puller_count: usize,
+    /// The last client that got each lock, unless it has released it.
+    last_lockers: HashMap<(ConsumerGroup, Queue), ClientId>,
     max_attempts: HashMap<ConsumerGroup, u32>,
 }
 
@@ -24,19 +30,62 @@ impl ConsumerActivity {
         self.0.lock().unpoisoned()
     }
 
-    pub(crate) fn note_pull(&self, group: ConsumerGroup, queue: Queue, client: ClientId) {
-        with_room(&mut self.lock().last_pullers).insert((group, queue), client);
+    pub(crate) fn note_pull(&self, group: ConsumerGroup, queue: Queue, client: Option<ClientId>) {
+        let tables = &mut *self.lock();
+        if tables.puller_count >= MAX_ENTRIES {
+            tables.last_pullers.clear();
+            tables.puller_count = 0;
+        }
+
+        let pullers = tables.last_pullers.entry(queue.topic).or_default();
+        let last = pullers.entry((group, queue.id)).or_insert_with(|| {
+            tables.puller_count += 1;
+            None
+        });
+        if client.is_some() {
+            *last = client;
+        }
     }
 
     pub(crate) fn last_puller(&self, group: &ConsumerGroup, queue: &Queue) -> Option<ClientId> {
-        self.lock().last_pullers.get(&(group.clone(), queue.clone())).cloned()
+        self.lock().last_pullers.get(&queue.topic)?.get(&(group.clone(), queue.id))?.clone()
+    }
+
+    /// The last puller of each consumer group in each queue of a topic.
+    pub(crate) fn pullers_of(&self, topic: &Topic) -> Vec<(ConsumerGroup, Option<ClientId>)> {
+        let tables = self.lock();
+        let pullers = tables.last_pullers.get(topic).into_iter().flatten();
+        pullers.map(|((group, _), client)| (group.clone(), client.clone())).collect()
     }
 
     /// The topics that these consumer groups have pulled, even without a subscription.
     pub(crate) fn topics_pulled_by(&self, names: &Names) -> HashSet<Topic> {
         let tables = self.lock();
-        let pulls = tables.last_pullers.keys().filter(|(group, _)| names.has_group(group));
-        pulls.map(|(_, queue)| queue.topic.clone()).collect()
+        let is_named = |pullers: &Pullers| pullers.keys().any(|(group, _)| names.has_group(group));
+        let pulled = tables.last_pullers.iter().filter(|(_, pullers)| is_named(pullers));
+        pulled.map(|(topic, _)| topic.clone()).collect()
+    }
+
+    pub(crate) fn remove_topic(&self, topic: &Topic) {
+        let mut tables = self.lock();
+        tables.puller_count -= tables.last_pullers.remove(topic).map_or(0, |pullers| pullers.len());
+    }
+
+    pub(super) fn note_lock(&self, group: &ConsumerGroup, queue: &Queue, client: &ClientId) {
+        let key = (group.clone(), queue.clone());
+        with_room(&mut self.lock().last_lockers).insert(key, client.clone());
+    }
+
+    pub(super) fn note_unlock(&self, group: &ConsumerGroup, queue: &Queue, client: &ClientId) {
+        let key = (group.clone(), queue.clone());
+        let lockers = &mut self.lock().last_lockers;
+        if lockers.get(&key) == Some(client) {
+            lockers.remove(&key);
+        }
+    }
+
+    pub(crate) fn last_locker(&self, group: &ConsumerGroup, queue: &Queue) -> Option<ClientId> {
+        self.lock().last_lockers.get(&(group.clone(), queue.clone())).cloned()
     }
 
     /// A classic consumer names its limit only when it sends a message back.
@@ -50,7 +99,13 @@ impl ConsumerActivity {
 
     pub(super) fn retain(&self, names: &Names) {
         let mut tables = self.lock();
-        tables.last_pullers.retain(|(group, queue), _| names.has_both(group, &queue.topic));
+        tables.last_pullers.retain(|topic, pullers| {
+            pullers.retain(|(group, _), _| names.has_both(group, topic));
+            !pullers.is_empty()
+        });
+        tables.puller_count = tables.last_pullers.values().map(HashMap::len).sum();
+
+        tables.last_lockers.retain(|(group, queue), _| names.has_both(group, &queue.topic));
         tables.max_attempts.retain(|group, _| names.has_group(group));
     }
 

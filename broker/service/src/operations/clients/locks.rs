@@ -27,6 +27,9 @@ impl ClientOps {
             self.view.read(|state| {
                 queues.retain(|queue| state.lock_holder(&group, queue) == Some(&client));
             });
+            for queue in &queues {
+                self.activity.note_lock(&group, queue, &client);
+            }
             held.extend(queues);
         }
         Ok(held)
@@ -39,6 +42,9 @@ impl ClientOps {
         deadline: Instant,
     ) -> Result<(), Error> {
         for locks in self.by_holder_name(locks) {
+            for queue in &locks.queues {
+                self.activity.note_unlock(&locks.group, queue, &locks.client);
+            }
             self.replica.propose(&Command::UnlockQueues(locks), deadline).await?;
         }
         Ok(())

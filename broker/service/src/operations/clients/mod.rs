@@ -14,6 +14,7 @@ mod current_filters;
 pub mod filter_cache;
 mod index;
 mod locks;
+mod members;
 mod names;
 pub mod registry;
 pub mod release;

@@ -7,6 +7,7 @@ use proto::{ConsumerGroup, Topic};
 
 use super::HandoverOps;
 use crate::machine::{Command, FinishHandover, Rejection, State};
+use crate::monitoring::guards::Guard;
 use crate::replica::{Error, SubscriptionKey};
 
 impl HandoverOps {
@@ -30,9 +31,9 @@ impl HandoverOps {
         for (group, topic) in readers {
             let may_pull = self.may_pull(&group, &topic);
             self.view.read(|state| {
-                if state.is_ordered_group(&group, &topic)
-                    || may_pull && state.pulls_in_order(&group, &topic)
-                {
+                let waits = state.is_ordered_group(&group, &topic)
+                    || may_pull && state.pulls_in_order(&group, &topic);
+                if waits && self.replica.is_on(Guard::Handovers) {
                     response.held.extend(self.held_queues(state, &group, &topic));
                 }
                 // The consumer group may be held in another broker group.

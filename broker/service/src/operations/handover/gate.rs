@@ -12,6 +12,7 @@ use proto::{admin::HandoverBacklog, internal::Unpoisoned};
 
 use super::HandoverOps;
 use crate::machine::{HandoverMark, State};
+use crate::monitoring::guards::Guard;
 use crate::replica::SubscriptionKey;
 
 /// A reset reaches the broker groups one by one. What they report sooner may be from before it.
@@ -27,12 +28,20 @@ pub(super) struct Watch {
     /// The leaders are not asked before this.
     pub(super) begins: Instant,
     pub(super) evidence: Arc<Evidence>,
+    /// When the reported backlogs last changed.
+    pub(super) last_progress: Instant,
 }
 
 impl Watch {
     fn new(mark: HandoverMark, now: Instant) -> Self {
         let delay = if mark.reset == 0 { Duration::ZERO } else { RESET_DELAY };
-        Self { mark, last_request: now, begins: now + delay, evidence: Arc::default() }
+        Self {
+            mark,
+            last_request: now,
+            begins: now + delay,
+            evidence: Arc::default(),
+            last_progress: now,
+        }
     }
 
     /// Whether the consumer group was neither reset nor deleted since.
@@ -49,10 +58,19 @@ pub(super) struct Evidence {
     pub(super) reports: BTreeMap<BrokerName, Report>,
 }
 
+impl Evidence {
+    /// The earlier messages that are not finished.
+    pub(super) fn unfinished(&self) -> u64 {
+        let backlogs = self.reports.values().flat_map(|report| &report.backlogs);
+        backlogs.map(|backlog| backlog.undelivered + backlog.unacknowledged).sum()
+    }
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Report {
     pub(super) version: u64,
     pub(super) backlogs: Vec<HandoverBacklog>,
+    pub(super) time: Instant,
 }
 
 /// The hand-overs of one topic to one consumer group, for one scan.
@@ -96,10 +114,14 @@ impl HandoverOps {
         self.watches.lock().unpoisoned()
     }
 
+    pub(super) fn may_hold(&self) -> bool {
+        self.replica.is_on(Guard::Handovers) && !Bug::B17.is_injected()
+    }
+
     /// `None` if the consumer group is not ordered, or has nothing to wait for.
     pub(crate) fn gate(&self, state: &State, group: &ConsumerGroup, topic: &Topic) -> Option<Gate> {
         let history = state.catalog.placement_history(topic)?;
-        if !state.group(group)?.fifo || Bug::B17.is_injected() {
+        if !state.group(group)?.fifo || !self.may_hold() {
             return None;
         }
         let mark = state.handover_mark(group, topic);
@@ -126,7 +148,7 @@ impl HandoverOps {
             state.pulls_in_order(group, topic).then_some((first, mark))
         })?;
         // Broadcasting members commit no offsets, so their wait could never end.
-        if self.clients.only_broadcasts(group) || Bug::B17.is_injected() {
+        if self.clients.only_broadcasts(group) || !self.may_hold() {
             return None;
         }
 

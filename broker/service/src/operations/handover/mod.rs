@@ -9,16 +9,19 @@
 //! 4. It holds back the messages of a gained message group from an ordered consumer group (`gate`),
 //!    until the leaders report that the earlier ones are finished (`progress`). Once all are, it
 //!    commits `FinishHandover`, and asks no more. Messages that a classic consumer skips without a
-//!    commit are finished too (`skipped`).
+//!    commit are finished too (`skipped`), and so are those that a pull consumer has read and does not
+//!    commit (`read`).
 //!
 //! Decision 45 has the reasons. A consumer group's rollout is handed over too (`rollouts`).
 
 mod admin;
 pub mod confirm;
 mod gate;
+mod holds;
 pub mod keys;
 mod own_keys;
 pub mod progress;
+mod read;
 mod rollouts;
 mod skipped;
 
@@ -50,6 +53,7 @@ pub struct HandoverOps {
     rollouts: Arc<RolloutOps>,
     inquiries: Mutex<rollouts::Inquiries>,
     skipped: Mutex<skipped::SkippedRuns>,
+    read: Mutex<read::ReadPositions>,
     /// Set once the node has a directory.
     pub peers: OnceLock<HandoverClient>,
     watches: Mutex<gate::Watches>,
@@ -69,6 +73,7 @@ impl HandoverOps {
             rollouts,
             inquiries: Mutex::default(),
             skipped: Mutex::default(),
+            read: Mutex::default(),
             peers: OnceLock::new(),
             watches: Mutex::default(),
             former_keys: Mutex::default(),
@@ -78,6 +83,7 @@ impl HandoverOps {
     /// Forgets the state that only a leader keeps.
     pub(super) fn clear(&self) {
         self.skipped_runs().clear();
+        self.read_positions().clear();
         self.watches().clear();
         self.inquiries().clear();
         self.former_keys().clear();

@@ -85,7 +85,7 @@ impl HandoverOps {
                 let Some(progress) = progress else { continue };
                 // A broker group without the topic has no message of any placement.
                 let version = progress.placement_version.unwrap_or(u64::MAX);
-                let report = Report { version, backlogs: progress.backlogs };
+                let report = Report { version, backlogs: progress.backlogs, time: Instant::now() };
                 Arc::make_mut(&mut inquiries[at].watch.evidence)
                     .reports
                     .insert(host.clone(), report);
@@ -104,6 +104,9 @@ impl HandoverOps {
         if let Some(current) =
             self.watches().get_mut(&key).filter(|current| current.is_for(watch.mark))
         {
+            if current.evidence.unfinished() != watch.evidence.unfinished() {
+                current.last_progress = Instant::now();
+            }
             current.evidence = watch.evidence;
         }
         self.replica.waiting.wake_next(&key);

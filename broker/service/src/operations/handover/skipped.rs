@@ -29,19 +29,22 @@ pub(crate) struct SkippedRun {
     pub(crate) end: QueueOffset,
 }
 
-/// The state for which a run was found. Any change of it voids the run.
+/// The state for which a run or a position was found. Any change of it voids them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Basis {
+pub(super) struct Basis {
     placement_version: Option<u64>,
     group_born: u64,
+    last_reset: u64,
     committed: Option<QueueOffset>,
 }
 
 impl Basis {
-    fn of(state: &State, group: &ConsumerGroup, queue: &Queue) -> Self {
+    pub(super) fn of(state: &State, group: &ConsumerGroup, queue: &Queue) -> Self {
+        let mark = state.handover_mark(group, &queue.topic);
         Self {
             placement_version: placement_version(state, &queue.topic),
-            group_born: state.handover_mark(group, &queue.topic).born,
+            group_born: mark.born,
+            last_reset: mark.reset,
             committed: state.committed_offset(group, &queue.topic, queue.id),
         }
     }
@@ -89,7 +92,7 @@ impl HandoverOps {
         runs.insert((group, queue), run);
     }
 
-    /// The consumer group's backlogs from earlier placements, without those that it has skipped.
+    /// The consumer group's backlogs from earlier placements, without those that it has skipped or read.
     pub(super) fn backlogs(
         &self,
         state: &State,
@@ -99,17 +102,21 @@ impl HandoverOps {
         let mut backlogs = state.handover_backlogs(group, topic);
         let Some(history) = state.catalog.placement_history(topic) else { return backlogs };
 
-        let runs = self.skipped_runs();
-        let is_skipped = |backlog: &HandoverBacklog| {
+        let skipped_end = |queue: &Queue| {
+            let runs = self.skipped_runs();
+            let run = runs.get(&(group.clone(), queue.clone()))?;
+            (run.basis == Basis::of(state, group, queue)).then_some(run.end)
+        };
+        let read_end = self.read_ends(state, group, topic);
+
+        let is_passed = |backlog: &HandoverBacklog| {
             let queue = Queue { topic: topic.clone(), id: QueueId(backlog.queue_id) };
-            let Some(run) = runs.get(&(group.clone(), queue.clone())) else { return false };
+            let passed = skipped_end(&queue).max(read_end(&queue));
             let successor =
                 history.epochs.iter().find(|epoch| epoch.version > backlog.placement_version);
-
-            run.basis == Basis::of(state, group, &queue)
-                && successor.is_some_and(|epoch| epoch.first_offset(queue.id) <= run.end)
+            successor.is_some_and(|epoch| Some(epoch.first_offset(queue.id)) <= passed)
         };
-        backlogs.retain(|backlog| backlog.unacknowledged > 0 || !is_skipped(backlog));
+        backlogs.retain(|backlog| backlog.unacknowledged > 0 || !is_passed(backlog));
         backlogs
     }
 }

@@ -7,6 +7,8 @@ use proto::{
     ClientId, ConsumerGroup, Filter, QueueId, QueueOffset, RecallHandle, Topic, TransactionId, v2,
 };
 
+use crate::replica::guards::Consumer;
+
 /// Time that a call needs before its deadline to begin another proposal.
 pub(crate) const PROPOSAL_RESERVE: Duration = Duration::from_millis(300);
 
@@ -40,6 +42,10 @@ pub struct ReceiveRequest {
 }
 
 impl ReceiveRequest {
+    pub(crate) fn consumer(&self) -> Consumer<'_> {
+        Consumer { group: &self.group, topic: Some(&self.topic), client: Some(&self.client) }
+    }
+
     pub(crate) fn subscriber(&self) -> (ClientId, ConsumerGroup, Topic) {
         (self.client.clone(), self.group.clone(), self.topic.clone())
     }
@@ -71,6 +77,12 @@ pub struct Pull {
     pub wait_until: Instant,
     /// The client's deadline.
     pub deadline: Instant,
+}
+
+impl Pull {
+    pub(crate) fn consumer(&self) -> Consumer<'_> {
+        Consumer { group: &self.group, topic: Some(&self.topic), client: self.client.as_ref() }
+    }
 }
 
 /// The result of storing one message.

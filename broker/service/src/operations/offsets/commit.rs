@@ -50,7 +50,10 @@ impl OffsetOps {
         deadline: Instant,
     ) -> Result<QueueOffset, Error> {
         self.replica.leading()?;
-        if let Some(Doubt::OtherHistory { resume_at }) = self.check_commit(&commit, reader)? {
+        if let Some(doubt @ Doubt::OtherHistory { resume_at, .. }) =
+            self.check_commit(&commit, reader)?
+        {
+            self.note_doubted_commit(&commit, reader, doubt);
             return Err(Rejection::OffsetReset { to: resume_at }.into());
         }
         match self.replica.propose(&Command::CommitOffset(commit), deadline).await? {

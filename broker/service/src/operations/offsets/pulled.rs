@@ -1,10 +1,11 @@
-//! Pull offsets of classic consumer groups, for the count of messages in flight. Known
-//! only to the leader, and used for nothing else.
+//! Pull offsets of classic consumer groups. Only the leader knows them. They show the messages in
+//! flight, and which offsets a consumer group has got in this history.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Queue, QueueOffset, internal::Unpoisoned};
+use proto::{ConsumerGroup, Queue, QueueOffset, Topic, internal::Unpoisoned};
 
 use super::OffsetOps;
 use crate::operations::clients::Names;
@@ -17,9 +18,18 @@ pub(crate) struct PullOffsets(Mutex<Positions>);
 
 #[derive(Debug, Default)]
 struct Positions {
-    /// The next offset to pull, and the committed offset at the time of the pull.
-    by_group: HashMap<ConsumerGroup, HashMap<Queue, (u64, u64)>>,
+    by_group: HashMap<ConsumerGroup, HashMap<Queue, Position>>,
     len: usize,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Position {
+    /// The next offset to pull.
+    next: u64,
+    /// The committed offset at the time of the pull.
+    committed: u64,
+    /// The first pull that went beyond this committed offset.
+    since: Instant,
 }
 
 impl PullOffsets {
@@ -32,8 +42,38 @@ impl PullOffsets {
         if positions.len >= MAX_POSITIONS {
             *positions = Positions::default();
         }
-        let before = positions.by_group.entry(group).or_default().insert(queue, (next, committed));
-        positions.len += usize::from(before.is_none());
+
+        let queues = positions.by_group.entry(group).or_default();
+        let since = match queues.get(&queue) {
+            Some(last) if last.committed == committed && last.next > committed => last.since,
+            Some(_) | None => Instant::now(),
+        };
+        let last = queues.insert(queue, Position { next, committed, since });
+        positions.len += usize::from(last.is_none());
+    }
+
+    pub(crate) fn next(&self, group: &ConsumerGroup, queue: &Queue) -> Option<QueueOffset> {
+        Some(QueueOffset(self.lock().by_group.get(group)?.get(queue)?.next))
+    }
+
+    /// The least time since the message at the `committed` offset was pulled; `None` if it was not.
+    pub(crate) fn uncommitted_for(
+        &self,
+        group: &ConsumerGroup,
+        queue: &Queue,
+        committed: QueueOffset,
+    ) -> Option<Duration> {
+        let position = *self.lock().by_group.get(group)?.get(queue)?;
+        (position.committed..position.next).contains(&committed.0).then(|| position.since.elapsed())
+    }
+
+    pub(super) fn remove_topic(&self, topic: &Topic, groups: &BTreeSet<ConsumerGroup>) {
+        let positions = &mut *self.lock();
+        for group in groups {
+            if let Some(queues) = positions.by_group.get_mut(group) {
+                positions.len -= queues.extract_if(|queue, _| queue.topic == *topic).count();
+            }
+        }
     }
 
     pub(crate) fn retain(&self, names: &Names) {
@@ -54,7 +94,7 @@ impl OffsetOps {
     /// The group's pull offsets, without those of queues that were reset or rewound since.
     pub(crate) fn pull_offsets(&self, group: &ConsumerGroup) -> BTreeMap<Queue, QueueOffset> {
         let positions = self.pulled.lock().by_group.get(group).cloned().unwrap_or_default();
-        let current = |(queue, (next, committed)): (Queue, (u64, u64))| {
+        let current = |(queue, Position { next, committed, .. }): (Queue, Position)| {
             let now = self.view.committed_offset(group, &queue.topic, queue.id).unwrap_or_default();
             let is_reset = self.view.pending_reset(group, &queue.topic, queue.id).is_some();
             (now.0 >= committed && !is_reset).then_some((queue, QueueOffset(next)))

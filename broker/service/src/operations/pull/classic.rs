@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use gateway_core::local::pull::{ClassicPull, PulledRecords};
 use proto::classic::{Response, Stored, Subscription};
+use proto::hop_rpc::Reader;
 use proto::v2::FilterExpression;
 use proto::{Filter, Queue, QueueId, QueueOffset, TagFilter};
 use tokio::time::timeout_at;
@@ -159,6 +160,10 @@ impl PullOps {
                 let open = self.open_classic(request, queue.clone(), filter, Source::Leader)?;
                 let open = state.open.insert(open);
                 if self.may_have_skipped(&request.group, &queue, request.offset) {
+                    // A push consumer commits by itself, and may be an orderly one without its lock.
+                    if !self.is_push_consumer(request) {
+                        self.note_read(&open.pull);
+                    }
                     Box::pin(self.note_skipped(&open.pull, queue)).await;
                 }
                 open
@@ -170,13 +175,7 @@ impl PullOps {
             may_be_gone: state.has_waited,
         };
 
-        // Only pull consumers seek, which matters only after a fork.
-        let Pull { topic, queue, .. } = &open.pull;
-        let mut reader = request.reader;
-        reader.is_seeking = request.filter.is_some()
-            && !(self.view.read(|state| state.may_have_forked(topic, *queue))
-                && self.is_push_consumer(request));
-
+        let reader = self.reader_of(request, &open.pull);
         let mut pulled = match self.advance_pull(open, &reader, format, puller).await? {
             Step::Done(pulled) => pulled,
             Step::Wait(_) if self.has_conflict(request, open.source) => {
@@ -206,6 +205,17 @@ impl PullOps {
         let mut done = self.classic_response(open, pulled, format)?;
         self.adapt_rewind(request, &mut done.response);
         Ok(Step::Done(done))
+    }
+
+    /// Adds the kind of consumer, which matters only after a fork.
+    fn reader_of(&self, request: &ClassicPull, pull: &Pull) -> Reader {
+        let mut reader = request.reader;
+        if self.view.read(|state| state.may_have_forked(&pull.topic, pull.queue)) {
+            reader.is_push |= self.is_push_consumer(request);
+            reader.is_seeking = !reader.is_push;
+            reader.shares_offsets &= !reader.is_push;
+        }
+        reader
     }
 
     /// Pull consumers always send their filter with a pull, and push consumers only as an option.

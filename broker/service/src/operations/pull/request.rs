@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway_core::capacity::Lease;
-use proto::{QueueId, QueueOffset, Topic, hop_rpc::Reader, limits};
+use proto::{Queue, QueueId, QueueOffset, Topic, hop_rpc::Reader, limits};
 
 use super::PullOps;
 use super::output::{Format, Output, Protocol};
@@ -84,6 +84,9 @@ impl PullOps {
             self.catalog.topic(&pull.topic, pull.deadline).await?;
         }
         let mut open = self.open_pull(pull, RESPONSE_BYTES, source)?;
+        if source == Source::Leader {
+            self.note_read(&open.pull);
+        }
         loop {
             // Boxed, so that a waiting pull is small.
             match Box::pin(self.advance_pull(&mut open, &reader, format, Puller::GRPC)).await? {
@@ -99,12 +102,15 @@ impl PullOps {
         max_bytes: u64,
         source: Source,
     ) -> Result<OpenPull, Error> {
-        if let Some(client) = pull.client.as_ref().filter(|_| source == Source::Leader) {
-            self.clients.registry().seen(client, Instant::now());
-            let queue = proto::Queue { topic: pull.topic.clone(), id: pull.queue };
-            self.clients.activity.note_pull(pull.group.clone(), queue, client.clone());
+        if source == Source::Leader {
+            if let Some(client) = &pull.client {
+                self.clients.registry().seen(client, Instant::now());
+            }
+            let queue = Queue { topic: pull.topic.clone(), id: pull.queue };
+            self.clients.activity.note_pull(pull.group.clone(), queue, pull.client.clone());
         }
-        self.quotas.check_quotas(quota_targets(&pull.group, pull.client.as_ref()))?;
+
+        self.quotas.check_quotas(pull.consumer())?;
         let unconfirmed = self.pull_ticket(source);
         Ok(OpenPull {
             began: pull.offset,
@@ -215,6 +221,7 @@ impl PullOps {
                     Box::pin(self.offsets.admit(admission, deadline)).await?;
                 }
                 Ok(Found::Fenced(Fenced::Doubted(doubt))) => {
+                    self.offsets.note_doubted_pull(&open.pull, reader, doubt);
                     return Ok(Step::Done(Pulled::doubted(doubt, open.began)));
                 }
                 // This replica may just be lagging.
@@ -331,7 +338,7 @@ impl Pulled {
     }
 
     fn doubted(doubt: Doubt, asked: QueueOffset) -> Self {
-        if let Doubt::OtherHistory { resume_at } = doubt {
+        if let Doubt::OtherHistory { resume_at, .. } = doubt {
             Self::misplaced(InvalidPullOffset::Reset { to: resume_at })
         } else {
             Pulled { needs_heartbeat: true, ..Pulled::nothing(asked) }

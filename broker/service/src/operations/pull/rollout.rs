@@ -149,6 +149,9 @@ impl PullOps {
         let key = subscription_of(pull);
         let action = SetAsideAction::Add;
         self.rollouts.update_set_aside(&key, *queue, action, &sorted.others, pull.deadline).await?;
+        if !sorted.others.is_empty() {
+            self.rollouts.report_set_aside(pull.consumer());
+        }
 
         scan.entries = sorted.own;
         scan.next = sorted.stop.unwrap_or(scan.next);
@@ -158,6 +161,7 @@ impl PullOps {
         } else if is_ordered {
             if let Some((offset, reader)) = sorted.stop.zip(own) {
                 self.rollouts.waits.note(&key, *queue, offset, &reader);
+                self.rollouts.report_wait(pull.consumer(), *queue, offset);
             }
             Ok(Found::Nothing)
         } else {

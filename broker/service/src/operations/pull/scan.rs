@@ -143,6 +143,9 @@ impl PullOps {
                 // Only the leader finds out when the hand-over ends.
                 return Err(self.replica.not_leader());
             }
+            if first <= asked && !entries.is_empty() {
+                self.handover.report_hold(pull.consumer());
+            }
             entries.retain(|entry| entry.offset < first);
         }
         let Some(next) = entries.last().map(|entry| entry.offset.next()) else {

@@ -73,9 +73,7 @@ impl PullOps {
                 );
             }
             let queue = Queue { topic, id: QueueId(queue.id) };
-            if let Ok(client) = client_id.parse() {
-                self.clients.activity.note_pull(group.clone(), queue.clone(), client);
-            }
+            self.clients.activity.note_pull(group.clone(), queue.clone(), client_id.parse().ok());
             if let Some(next) = next {
                 self.offsets.pulled.note(group, queue, next, committed);
             }

@@ -39,6 +39,11 @@ impl PullOps {
         })
     }
 
+    pub(super) fn note_read(&self, pull: &Pull) {
+        let queue = Queue { topic: pull.topic.clone(), id: pull.queue };
+        self.handover.note_read(&pull.group, queue, pull.offset);
+    }
+
     /// Looks for the first message that the consumer has pulled, but not committed.
     pub(super) async fn note_skipped(self: &Arc<Self>, pull: &Pull, queue: Queue) {
         let mut run = self.handover.skipped_run(&pull.group, &queue, &pull.filter, pull.offset);

@@ -4,7 +4,9 @@ use std::time::{Duration, Instant};
 
 use proto::{ClientId, Topic};
 
-use super::{QuotaOps, buckets::Load};
+use super::{QuotaOps, buckets::Load, quota_targets};
+use crate::replica::guards::Consumer;
+use crate::replica::incidents::{Cause, Incident};
 use crate::{machine::QuotaTarget, replica::Error};
 
 /// How long one request of an import waits for its turn. It is half of an admin call's timeout.
@@ -12,13 +14,17 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const IMPORT_POLL: Duration = Duration::from_millis(10);
 
 impl QuotaOps {
-    /// Fails if a target's bucket is in debt. Deliveries are charged only afterwards.
-    pub(crate) fn check_quotas(
-        &self,
-        targets: impl IntoIterator<Item = QuotaTarget>,
-    ) -> Result<(), Error> {
-        let quotas = self.view.quotas_of(targets);
-        self.buckets.take(&quotas, Load::default(), Instant::now()).map_err(Error::QuotaExceeded)
+    /// Fails if a bucket of the consumer is in debt. Deliveries are charged only afterwards.
+    pub(crate) fn check_quotas(&self, consumer: Consumer<'_>) -> Result<(), Error> {
+        let Consumer { group, topic, client } = consumer;
+        let quotas = self.view.quotas_of(quota_targets(group, client));
+        let Err(target) = self.buckets.take(&quotas, Load::default(), Instant::now()) else {
+            return Ok(());
+        };
+
+        let incident = Incident::new(Cause::Quota, topic, client.map(ClientId::as_str));
+        self.replica.incidents.note(group, incident, &target);
+        Err(Error::QuotaExceeded(target))
     }
 
     /// Charges for delivered messages with bodies of these lengths.

@@ -18,6 +18,7 @@ use crate::machine::rollouts::{
     FilterList, FilterStatus, PutFilters, PutRollout, RecordedFilter, RolloutFilters,
 };
 use crate::machine::{Command, Rejection, State};
+use crate::monitoring::guards::Guard;
 use crate::replica::{Error, SubscriptionKey};
 use crate::settings::deletion::DeletionLimit;
 
@@ -191,6 +192,9 @@ impl RolloutOps {
         let SubscriptionKey { group, topic } = key;
         if !self.view.read(|state| may_have_rollout(state, key)) {
             return self.recorded(key).as_deref().cloned().unwrap_or_default();
+        }
+        if !self.replica.is_on(Guard::Rollouts) {
+            return RolloutFilters::default();
         }
 
         let observation = self.observe(key);

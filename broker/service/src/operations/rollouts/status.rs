@@ -2,16 +2,30 @@
 
 use proto::admin::{RolloutFilter, RolloutStatus};
 use proto::clock::millis;
-use proto::{ConsumerGroup, Filter, Topic};
+use proto::{ConsumerGroup, Filter, QueueId, QueueOffset, Topic};
 
 use super::RolloutOps;
 use super::roster::{Observation, covers};
 use super::waits::Wait;
 use crate::machine::rollouts::{FilterStatus, RecordedFilter, Rollout, RolloutFilters};
 use crate::machine::{State, TopicState};
+use crate::monitoring::guards::Guard;
 use crate::replica::SubscriptionKey;
+use crate::replica::guards::Consumer;
 
 impl RolloutOps {
+    pub(crate) fn report_set_aside(&self, consumer: Consumer<'_>) {
+        let reason = "only a member with another filter wants them, so they are set aside";
+        self.replica.report_guard(Guard::Rollouts, consumer, &reason);
+    }
+
+    pub(crate) fn report_wait(&self, consumer: Consumer<'_>, queue: QueueId, offset: QueueOffset) {
+        let reason = format_args!(
+            "the order waits at offset {offset} of queue {queue} for a member with another filter"
+        );
+        self.replica.report_guard(Guard::Rollouts, consumer, &reason);
+    }
+
     pub(crate) fn statuses(&self, group: &ConsumerGroup) -> Vec<RolloutStatus> {
         let topics: Vec<Topic> = self
             .view

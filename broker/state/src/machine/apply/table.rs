@@ -24,7 +24,9 @@ use crate::machine::dead_letters::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
     ResendDeadLetters, ResendMessage, SendBack,
 };
-use crate::machine::history::{AdmitReader, EndHistory, RebuildTopic, ResumeHistory};
+use crate::machine::history::{
+    AdmitReader, EndHistory, PutFormerReaders, RebuildTopic, ResumeHistory,
+};
 use crate::machine::lite::LiteCommand;
 use crate::machine::locks::QueueLocks;
 use crate::machine::offsets::{CommitOffset, FollowReset, ResetOffsets};
@@ -230,6 +232,7 @@ commands! {
         RecordDeletion(RecordDeletion): tag 211, level 10 => s.record_deletion(c)?;
         PutRollout(PutRollout): tag 220, level 11 => s.put_rollout(c);
         PopInRollout(Box<PopInRollout>): tag 221, level 11 => s.pop_in_rollout(at, &c)?;
+        PutFormerReaders(PutFormerReaders): tag 222, level 11 => s.put_former_readers(c);
     }
 }
 

@@ -103,6 +103,12 @@ pub const CATCH_UP: u32 = proto::internal::spec::CATCH_UP_LEVEL;
 /// From this level on, a rollout records its order, and a pop sets messages aside without a delivery.
 pub const ORDERED_ROLLOUTS: u32 = 11;
 
+/// From this level on, the readers of a deleted topic are recorded.
+pub const FORMER_READERS: u32 = 11;
+
+/// From this level on, every replica knows the settings that turn the guards off.
+pub const GUARD_SETTINGS: u32 = 11;
+
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {

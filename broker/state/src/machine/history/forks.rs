@@ -1,13 +1,14 @@
-//! Records restores as forks, and applies `AdmitReader` and `ResumeHistory`. See decision 51.
+//! Records restores as forks, and applies the commands that concern forks. See decision 51.
 
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
-use crate::machine::base::{DecodeError, Encoding, Input, Outcome, level};
+use crate::machine::base::{DecodeError, Encoding, Input, Outcome, codec, level};
 use crate::machine::offsets::admissions::ReaderKey;
 use crate::machine::offsets::forks::QueueEnds;
+use crate::machine::offsets::former_readers::FormerReaders;
 use crate::machine::state::State;
 
 /// A restore from below feature level 10 is recorded if the level is reached within this time. After
@@ -30,6 +31,30 @@ impl Encoding for AdmitReader {
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         Ok(Self { reader: ReaderKey::decode(input)?, fork: Timestamp(input.u64()?) })
+    }
+}
+
+/// Follows the deletion of a topic, with the readers that the leader knew. Returns `Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PutFormerReaders {
+    pub topic: Topic,
+    pub deleted_at: Timestamp,
+    pub readers: FormerReaders,
+}
+
+impl Encoding for PutFormerReaders {
+    fn encode(&self, out: &mut BytesMut) {
+        codec::text(out, self.topic.as_str());
+        out.put_u64(self.deleted_at.0);
+        self.readers.encode(out);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self {
+            topic: input.name("topic")?,
+            deleted_at: Timestamp(input.u64()?),
+            readers: FormerReaders::decode(input)?,
+        })
     }
 }
 
@@ -56,6 +81,11 @@ impl State {
         if self.catalog.topics.find_id(c.reader.topic).is_some() {
             self.admissions.admit(&mut self.core.batch, c.reader, c.fork, self.core.stamp);
         }
+        Outcome::Done
+    }
+
+    pub(crate) fn put_former_readers(&mut self, c: PutFormerReaders) -> Outcome {
+        self.forks.put_former_readers(&mut self.core.batch, c.topic, c.deleted_at, c.readers);
         Outcome::Done
     }
 
@@ -93,7 +123,7 @@ impl State {
     #[doc(hidden)]
     pub fn may_have_forked(&self, topic: &Topic, queue: QueueId) -> bool {
         self.queues.history().is_some()
-            || self.forks.has_deletion(topic)
+            || self.forks.deletion_time(topic).is_some()
             || self.restore_point(topic, queue).is_some()
             || self.has_unrecorded_deletion(topic)
     }
@@ -114,6 +144,7 @@ mod tests {
     use crate::machine::apply::table::Command;
     use crate::machine::base::level::RaiseLevel;
     use crate::machine::offsets::forks::FORK_LIFETIME;
+    use crate::machine::offsets::former_readers::FormerReader;
     use crate::machine::{DeleteTopic, EndHistory};
     use crate::store::TopicId;
 
@@ -135,6 +166,47 @@ mod tests {
         assert_eq!(bytes, [&reader[..], b"\0\0\0\0\0\0\0\x05"].concat());
         assert_eq!(Command::decode(bytes.into()), Ok(ADMIT));
         assert_eq!(Command::ResumeHistory(ResumeHistory).encode().concat(), b"\xcb");
+    }
+
+    fn put_former_readers(deleted_at: Timestamp) -> Command {
+        let readers = FormerReaders::new(vec![FormerReader { group: 3, client: 4 }]).unwrap();
+        Command::PutFormerReaders(PutFormerReaders { topic: topic(), deleted_at, readers })
+    }
+
+    #[test]
+    fn golden_former_readers() {
+        let command = put_former_readers(Timestamp(5));
+        let bytes = command.encode().concat();
+        let head = b"\xde\0\x06orders\0\0\0\0\0\0\0\x05";
+        let readers = b"\0\x01\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x04";
+        assert_eq!(bytes, [&head[..], readers].concat());
+        assert_eq!(Command::decode(bytes.into()), Ok(command));
+    }
+
+    #[test]
+    fn former_readers_belong_to_one_deletion_and_expire_with_it() {
+        let delete = || Command::DeleteTopic(DeleteTopic { topic: topic() });
+        let is_recorded = |script: &Script| script.state.forks.former_readers(&topic()).is_some();
+        let mut script = Script::with_messages(3);
+        script.execute(Command::RaiseLevel(RaiseLevel { level: level::FORMER_READERS }));
+        script.at(1_000_000).execute(delete());
+        script.execute(put_former_readers(Timestamp(1_000_000)));
+
+        let digest = script.state.digest();
+        let mut script = script.restarted();
+        assert_eq!(script.state.digest(), digest);
+        assert!(script.state.forks.former_readers(&topic()).unwrap().has_group(3));
+
+        script.execute(put_topic("orders", config(1, 1)));
+        script.at(2_000_000).execute(delete());
+        script.execute(put_former_readers(Timestamp(1_000_000)));
+        let mut script = script.restarted();
+        assert!(!is_recorded(&script));
+
+        script.execute(put_former_readers(Timestamp(2_000_000)));
+        assert!(is_recorded(&script));
+        script.at(2_000_001 + millis(FORK_LIFETIME)).execute(RAISE);
+        assert!(!is_recorded(&script.restarted()));
     }
 
     #[test]

@@ -6,5 +6,5 @@ mod forks;
 mod rebuild;
 
 pub use commands::EndHistory;
-pub use forks::{AdmitReader, ResumeHistory};
+pub use forks::{AdmitReader, PutFormerReaders, ResumeHistory};
 pub use rebuild::RebuildTopic;

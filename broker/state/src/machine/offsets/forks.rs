@@ -7,22 +7,27 @@
 //! value  { topic id 4 | queue 4 | end 8 } for each queue that had an end above 0
 //! key    2d
 //! value  log time of the last ResumeHistory 8
+//! key    2f | topic name
+//! value  count 2 | { consumer group hash 8 | client hash 8 }, from feature level 11
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
-use crate::machine::base::DigestHasher;
+use super::former_readers::FormerReaders;
+use crate::machine::base::{DigestHasher, Input};
 use crate::store::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
 /// How long a consumer may be away, and still be found to have an offset from before a fork.
 pub(crate) const FORK_LIFETIME: Duration = Duration::from_hours(7 * 24);
 /// Beyond this many deleted topics, the oldest is forgotten.
 const MAX_DELETIONS: usize = 65_536;
+/// Beyond this many former readers of all deleted topics, no further list is recorded.
+const MAX_FORMER_READERS: usize = 1 << 20;
 const RESUMPTION_KEY: [u8; 1] = [prefix::RESUMPTION];
 
 /// The point at which the messages of a queue part from those of another history.
@@ -56,6 +61,9 @@ struct Deletion {
 pub struct Forks {
     deletions: BTreeMap<Topic, Deletion>,
     deletions_by_time: BTreeSet<(Timestamp, Topic)>,
+    /// Each list belongs to the topic's entry in `deletions`.
+    former_readers: BTreeMap<Topic, FormerReaders>,
+    former_reader_count: usize,
     restores: BTreeMap<Timestamp, QueueEnds>,
     /// The first restore from this time on has called off a failover.
     resumed_at: Option<Timestamp>,
@@ -68,6 +76,12 @@ impl Forks {
         kv.scan(Family::State, &[prefix::DELETION_FORK], &end, &mut |key, value| {
             let read = forks.read(key, value).map(ControlFlow::Continue);
             read.ok_or_else(|| corrupt("fork", "key or value is malformed", key))
+        })?;
+
+        let end = [prefix::FORMER_READERS + 1];
+        kv.scan(Family::State, &[prefix::FORMER_READERS], &end, &mut |key, value| {
+            let read = forks.read_former_readers(&key[1..], value).map(ControlFlow::Continue);
+            read.ok_or_else(|| corrupt("former readers", "key or value is malformed", key))
         })?;
 
         if let Some(value) = kv.get(Family::State, &RESUMPTION_KEY)? {
@@ -96,6 +110,16 @@ impl Forks {
         Some(())
     }
 
+    fn read_former_readers(&mut self, name: &[u8], value: &[u8]) -> Option<()> {
+        let topic: Topic = str::from_utf8(name).ok()?.parse().ok()?;
+        let mut input = Input(Bytes::copy_from_slice(value));
+        let readers = FormerReaders::decode(&mut input).ok()?;
+
+        self.former_reader_count += readers.as_slice().len();
+        self.former_readers.insert(topic, readers);
+        input.end(()).ok()
+    }
+
     /// The forks of a queue, oldest first. A queue that a restore did not have counts as restored
     /// empty, because the lost history may have had it.
     pub fn of_queue(&self, name: &Topic, topic: TopicId, queue: QueueId) -> Vec<Fork> {
@@ -118,8 +142,20 @@ impl Forks {
         forks
     }
 
-    pub(crate) fn has_deletion(&self, topic: &Topic) -> bool {
-        self.deletions.contains_key(topic)
+    pub fn deletion_time(&self, topic: &Topic) -> Option<Timestamp> {
+        self.deletions.get(topic).map(|deletion| deletion.time)
+    }
+
+    /// The readers that the topic had at its last deletion; `None` if they were not recorded.
+    pub fn former_readers(&self, topic: &Topic) -> Option<&FormerReaders> {
+        self.former_readers.get(topic)
+    }
+
+    /// Whether the last restore found messages in any queue of the topic.
+    pub fn was_restored(&self, topic: TopicId) -> bool {
+        let queues = (topic, QueueId(0))..=(topic, QueueId(u32::MAX));
+        let ends = self.restores.values().next_back();
+        ends.is_some_and(|ends| ends.range(queues).next().is_some())
     }
 
     pub fn last_restore(&self) -> Option<Timestamp> {
@@ -133,6 +169,8 @@ impl Forks {
         time: Timestamp,
         mut end: QueueOffset,
     ) {
+        self.remove_former_readers(batch, topic);
+
         // A consumer may have missed the previous deletion too.
         if let Some(previous) = self.deletions.get(topic) {
             end = end.max(previous.end);
@@ -146,6 +184,34 @@ impl Forks {
         batch.put(Family::State, &deletion_key(topic), value.as_flattened());
         self.deletions.insert(topic.clone(), Deletion { time, end });
         self.deletions_by_time.insert((time, topic.clone()));
+    }
+
+    /// Does nothing if the topic was deleted again since, or if the list would exceed a limit.
+    pub(crate) fn put_former_readers(
+        &mut self,
+        batch: &mut Batch,
+        topic: Topic,
+        deleted_at: Timestamp,
+        readers: FormerReaders,
+    ) {
+        let count = readers.as_slice().len();
+        let fits =
+            count <= FormerReaders::MAX && self.former_reader_count + count <= MAX_FORMER_READERS;
+        if self.deletion_time(&topic) != Some(deleted_at) || !fits {
+            return;
+        }
+
+        self.remove_former_readers(batch, &topic);
+        batch.put(Family::State, &former_readers_key(&topic), &encode_readers(&readers));
+        self.former_reader_count += count;
+        self.former_readers.insert(topic, readers);
+    }
+
+    fn remove_former_readers(&mut self, batch: &mut Batch, topic: &Topic) {
+        if let Some(readers) = self.former_readers.remove(topic) {
+            self.former_reader_count -= readers.as_slice().len();
+            batch.delete(Family::State, &former_readers_key(topic));
+        }
     }
 
     pub(crate) fn add_restore(&mut self, batch: &mut Batch, time: Timestamp, ends: QueueEnds) {
@@ -177,15 +243,20 @@ impl Forks {
         while let Some((time, topic)) = self.deletions_by_time.first()
             && (time.plus(FORK_LIFETIME) < now || self.deletions.len() > MAX_DELETIONS)
         {
-            batch.delete(Family::State, &deletion_key(topic));
-            self.deletions.remove(topic);
+            let topic = topic.clone();
+            batch.delete(Family::State, &deletion_key(&topic));
+            self.deletions.remove(&topic);
             self.deletions_by_time.pop_first();
+            self.remove_former_readers(batch, &topic);
         }
     }
 
     pub(crate) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
         for (topic, deletion) in &self.deletions {
             fold = fold.bytes(topic.as_str().as_bytes()).word(deletion.time.0).word(deletion.end.0);
+        }
+        for (topic, readers) in &self.former_readers {
+            fold = fold.bytes(topic.as_str().as_bytes()).bytes(&encode_readers(readers));
         }
         for (time, ends) in &self.restores {
             fold = fold.word(time.0).bytes(&encode_ends(ends));
@@ -196,6 +267,16 @@ impl Forks {
 
 fn deletion_key(topic: &Topic) -> Vec<u8> {
     [&[prefix::DELETION_FORK], topic.as_str().as_bytes()].concat()
+}
+
+fn former_readers_key(topic: &Topic) -> Vec<u8> {
+    [&[prefix::FORMER_READERS], topic.as_str().as_bytes()].concat()
+}
+
+fn encode_readers(readers: &FormerReaders) -> BytesMut {
+    let mut value = BytesMut::new();
+    readers.encode(&mut value);
+    value
 }
 
 fn restore_key(time: Timestamp) -> Vec<u8> {

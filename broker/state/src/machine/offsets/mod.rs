@@ -4,6 +4,7 @@ pub mod admissions;
 pub mod commands;
 pub(crate) mod commit;
 pub mod forks;
+pub mod former_readers;
 pub(crate) mod keys;
 mod reset;
 mod subscribe;

@@ -239,8 +239,19 @@ impl State {
     /// The client whose lock on a queue lasts beyond the current log time.
     #[must_use]
     pub fn lock_holder(&self, group: &ConsumerGroup, queue: &Queue) -> Option<&ClientId> {
+        self.lock_holder_at(group, queue, self.core.stamp)
+    }
+
+    /// The same at a later time than that of the log, which stands still in an idle broker group.
+    #[doc(hidden)]
+    pub fn lock_holder_at(
+        &self,
+        group: &ConsumerGroup,
+        queue: &Queue,
+        now: Timestamp,
+    ) -> Option<&ClientId> {
         let lock = self.locks.held.get(&Locked { group: group.clone(), queue: queue.clone() })?;
-        (lock.until > self.core.stamp).then_some(&lock.client)
+        (lock.until > now).then_some(&lock.client)
     }
 }
 

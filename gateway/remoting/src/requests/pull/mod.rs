@@ -197,8 +197,10 @@ fn parse(call: &mut Call, header: &Header) -> Result<Parsed, Rejection> {
     let wait = Duration::from_millis(suspend.unwrap_or(0)).min(limits::LONG_POLL_MAX);
     let inline = flags & HAS_SUBSCRIPTION != 0;
 
-    // A lite pull consumer keeps its own position, and looks up the queue's start before a seek.
+    // A short job may never send a heartbeat, but its pulls bring their own filter. A lite pull
+    // consumer keeps its own position, and looks up the queue's start before a seek.
     let mut reader = call.connection.identity.reader(&group);
+    reader.shares_offsets |= reader.client == 0 && inline;
     reader.shares_offsets &= flags & LITE_PULL == 0;
 
     let wait_until = Instant::now() + wait;

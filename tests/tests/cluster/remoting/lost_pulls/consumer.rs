@@ -42,13 +42,17 @@ pub(super) struct Consumer {
     language: &'static str,
     pub(super) queue: QueueState,
     last_pull_timestamp: u64,
-    /// It is orderly, and its listener stays busy for this many more reports.
+    /// It is orderly. Its listener gets busy just before a rebalance, and stays so for this many reports.
     pub(super) busy_reports: Option<u32>,
     pub(super) fails_to_report: bool,
     /// -1 if it has none.
     pub(super) offset: i64,
     /// Its buffer is full, so it only considers a pull from time to time.
     pub(super) is_throttled: bool,
+    /// It is working on a few messages of another broker group.
+    pub(super) has_work: bool,
+    /// The topic of its queue in this broker group.
+    pub(super) topic: &'static str,
     /// The member lists that it has got without its id.
     pub(super) omissions: u32,
     pub(super) reports: u32,
@@ -66,6 +70,8 @@ impl Consumer {
             fails_to_report: false,
             offset: 0,
             is_throttled: false,
+            has_work: false,
+            topic: TOPIC,
             omissions: 0,
             reports: 0,
             has_message: false,
@@ -147,16 +153,27 @@ impl Consumer {
             self.busy_reports = self.busy_reports.map(|reports| reports.saturating_sub(1));
         }
 
-        let key = json!({ "brokerName": "broker-a", "queueId": 0, "topic": TOPIC });
+        let key = json!({ "brokerName": "broker-a", "queueId": 0, "topic": self.topic });
+        let is_handling = self.queue == QueueState::Stopped && self.busy_reports > Some(0);
         let held = json!({
             "lastPullTimestamp": self.last_pull_timestamp,
             "commitOffset": self.offset,
             "locked": true,
             "droped": self.queue == QueueState::Stopped,
-            "transactionMsgCount": self.busy_reports.unwrap_or(0).min(1),
+            "transactionMsgCount": u32::from(is_handling),
         });
-        let table =
-            if self.queue == QueueState::Dropped { String::new() } else { format!("{key}:{held}") };
+        let mut entries = Vec::new();
+        if self.queue != QueueState::Dropped {
+            entries.push(format!("{key}:{held}"));
+        }
+        if self.has_work {
+            let key = json!({ "brokerName": "broker-b", "queueId": 0, "topic": TOPIC });
+            let held =
+                json!({ "cachedMsgCount": 3, "cachedMsgMinOffset": 7, "cachedMsgMaxOffset": 9 });
+            entries.push(format!("{key}:{held}"));
+        }
+
+        let table = entries.join(",");
         let properties = json!({
             "PROP_CONSUME_TYPE": "CONSUME_PASSIVELY",
             "PROP_CONSUMEORDERLY": self.busy_reports.is_some().to_string(),

@@ -14,7 +14,8 @@ use tests::{Cluster, eventually};
 use tokio::time::timeout;
 
 use self::consumer::{Consumer, ID, QueueState, heartbeat, waiting_pull};
-use super::{GROUP, TOPIC, body, of_queue, open_served, send};
+use super::{GROUP, TOPIC, body, of_queue, open_served, pull, send};
+use crate::delivery::admin;
 
 const CRASH_NOTICED: &str = "checking its consumers for lost pulls";
 /// Several times the longest that a replica waits before it forces a rebalance on Java.
@@ -203,5 +204,72 @@ async fn after_a_crash_a_go_consumer_needs_no_report() {
     consumer.rebalance().await;
     assert_resumes(&mut consumer, &leader).await;
     follower.start();
+    cluster.finish().await;
+}
+
+/// A cluster of one replica, and a registered consumer that has lost its pull.
+async fn with_lost_pull() -> (Cluster, Connection, Consumer) {
+    let cluster = Cluster::of(1).start().await;
+    cluster.topic(TOPIC, 1).await;
+    let (node, _) = cluster.leader().await;
+
+    let heartbeats = register(&node, ID, "JAVA").await;
+    let consumer = Consumer::reconnect(node.addresses.client, "JAVA").await;
+    (cluster, heartbeats, consumer)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_is_left_alone_until_it_has_run_out_of_work_in_all_its_queues() {
+    let (cluster, _heartbeats, mut consumer) = with_lost_pull().await;
+    let node = &cluster.nodes[0];
+    consumer.has_work = true;
+    consumer.commit().await;
+    assert_left_alone(&mut consumer).await;
+
+    consumer.has_work = false;
+    assert_resumes(&mut consumer, node).await;
+    node.says(0, "forcing a rebalance guard=\"lost_pulls\" group=billing").await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_pull_of_the_retry_queue_forces_no_rebalance() {
+    let (cluster, _heartbeats, mut consumer) = with_lost_pull().await;
+    consumer.topic = "%RETRY%billing";
+    consumer.commit().await;
+    assert_left_alone(&mut consumer).await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_guard_no_rebalance_is_forced() {
+    let (cluster, _heartbeats, mut consumer) = with_lost_pull().await;
+    admin(&cluster, "updateBrokerConfig -k guards.lost_pulls -v false").await;
+    consumer.commit().await;
+
+    let rebalanced = consumer.run_until("it is omitted", |consumer| consumer.omissions > 0);
+    timeout(QUIET_TIME, rebalanced).await.expect_err("it is left alone");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_returns_to_an_earlier_connection_after_a_crash_is_rebalanced() {
+    let cluster = behind_a_shared_address().await;
+    let (leader, _) = cluster.leader().await;
+    let predecessor = cluster.followers().await.remove(0);
+
+    let mut consumer = Consumer::reconnect(predecessor.addresses.client, "JAVA").await;
+    open_served(predecessor.addresses.client).await;
+    consumer.send(heartbeat(ID, "JAVA")).await;
+    consumer.send(pull(0)).await;
+
+    // The connection counts as left after 5 s without a pull.
+    let idle = consumer.run_until("it is omitted", |consumer| consumer.omissions > 0);
+    timeout(Duration::from_secs(6), idle).await.expect_err("it is left alone");
+    crash(&leader, &predecessor).await;
+
+    consumer.rebalance().await;
+    assert_resumes(&mut consumer, &predecessor).await;
+    leader.start();
     cluster.finish().await;
 }

@@ -9,6 +9,7 @@ use super::{progress, send_all, until_progress};
 use crate::delivery::admin;
 use crate::operations::prometheus::{assert_fire, scrape, scrape_when_aged};
 use crate::remoting::messages::connect;
+use crate::remoting::obstacles::until_obstacle;
 use crate::remoting::{GROUP, TOPIC, locks, open_served};
 
 const LOCK: i32 = 41;
@@ -110,6 +111,10 @@ async fn the_wait_after_a_rollback_is_reported_and_can_be_ended() {
 
     let filters = rollout(&cluster).await["filters"].take();
     assert_eq!([&filters[0]["blocking"], &filters[1]["blocking"]], [false, true], "{filters}");
+    let remedy = until_obstacle(&cluster, GROUP, "rollout").await["remedy"].to_string();
+    assert!(remedy.contains("releaseRollout"), "{remedy}");
+    cluster.nodes[0].says(0, "the order waits at offset 0 of queue 0").await;
+
     let age = "raftmq_rollout_blocked_seconds";
     let blocked = scrape_when_aged(&cluster, &healthy, age).await;
     assert_fire(&healthy, &blocked, &[age], 125, &["RolloutBlocksOrder"]);
@@ -136,5 +141,18 @@ async fn members_that_always_disagree_can_be_released_until_a_further_filter_joi
     send_all(&mut producer, "b2 a2 c1 a3").await;
     assert_eq!(first.pull().await, "a2");
     assert_eq!(first.pull().await, "");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_guard_a_member_skips_the_messages_of_others() {
+    let cluster = Cluster::of(1).start().await;
+    let (mut producer, mut old, _new) = begin(&cluster, "a", "a || b").await;
+    send_all(&mut producer, "b1 a1").await;
+    assert_eq!(old.pull().await, "");
+
+    admin(&cluster, "updateBrokerConfig -k guards.rollouts -v false").await;
+    assert_eq!(old.next_batch().await, "a1");
+    until_progress(&cluster, "/rollouts", json!([])).await;
     cluster.finish().await;
 }

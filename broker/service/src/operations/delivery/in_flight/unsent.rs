@@ -101,6 +101,8 @@ impl DeliveryOps {
     /// Sets messages aside until the rollout ends, and only then acknowledges their deliveries.
     pub(crate) fn set_aside(self: &Arc<Self>, poll: &ReceiveRequest, handles: &[Handle]) {
         for of_queue in handles.chunk_by(|first, second| first.queue == second.queue) {
+            self.rollouts.report_set_aside(poll.consumer());
+
             let ops = Arc::clone(self);
             let poll = poll.clone();
             let handles = of_queue.to_vec();

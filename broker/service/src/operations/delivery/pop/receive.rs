@@ -179,7 +179,7 @@ impl DeliveryOps {
             Err(error) => return Err(error),
         };
         self.may_consume(poll, config.as_ref())?;
-        self.quotas.check_quotas(quota_targets(&poll.group, Some(&poll.client)))?;
+        self.quotas.check_quotas(poll.consumer())?;
         let subscription = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
         if config.map_or(Ok(false), |config| self.is_lite_poll(poll, &config))? {
             return Box::pin(self.find_lite(poll, &subscription)).await;
@@ -247,11 +247,13 @@ impl DeliveryOps {
             }
             // A message that awaits a hand-over is due all the time. The hand-over's task wakes the
             // polls instead.
-            let next_due = self.view.read(|state| {
+            let (is_held, next_due) = self.view.read(|state| {
                 let is_held = self.handover.gate(state, &poll.group, &poll.topic).is_some();
-                state.next_due_in_served(&poll.group, &poll.topic).filter(|_| !is_held)
+                (is_held, state.next_due_in_served(&poll.group, &poll.topic))
             });
-            if let Some(due) = next_due.filter(|_| !is_ordered_rollout) {
+            if is_held {
+                self.handover.report_hold(poll.consumer());
+            } else if let Some(due) = next_due.filter(|_| !is_ordered_rollout) {
                 self.replica.waiting.due_at(&subscription, due);
             }
             let must_flush = !skipped.is_empty() && !skipped.flush;
@@ -405,6 +407,9 @@ impl DeliveryOps {
             };
             plan.final_skip = !plan.more && plan.messages == 0;
             let to_reserve = plan.to_reserve();
+            if !plan.set_aside.is_empty() {
+                self.rollouts.report_set_aside(poll.consumer());
+            }
             let command = pop_command(poll, &mut plan);
             let reservation = table.reserve(&mut reserved, to_reserve);
             let (proposal, first) = self.begin(&command, poll.deadline, context);

@@ -141,6 +141,7 @@ impl DeliveryOps {
             };
             for (queue, offset) in &plan.waits.0 {
                 self.rollouts.waits.note(subscription, *queue, *offset, &poll.filter);
+                self.rollouts.report_wait(poll.consumer(), *queue, *offset);
             }
 
             let idle = plan.is_empty() || skipped.defer(plan.only_skips());

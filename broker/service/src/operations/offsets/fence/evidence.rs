@@ -1,11 +1,12 @@
-//! Collects the forks of a queue, and the admissions of one of its readers.
+//! Collects the forks of a queue, and what they have on record about one of its readers.
 
-use proto::hop_rpc::Reader;
 use proto::{QueueOffset, Timestamp, lite::is_lite, tag_hash};
 
+use super::verdict::{Grounds, Record, Verdict, judge};
 use super::{Admission, Claim, Doubt, TOOLS_GROUP};
 use crate::machine::offsets::admissions::{Admissions, ReaderKey};
-use crate::machine::offsets::forks::Fork;
+use crate::machine::offsets::forks::{Fork, ForkCause};
+use crate::machine::offsets::former_readers::FormerReader;
 use crate::machine::{AdmitReader, State};
 use crate::operations::offsets::OffsetOps;
 use crate::replica::Error;
@@ -13,25 +14,40 @@ use crate::store::TopicId;
 
 pub(super) struct Evidence {
     pub(super) topic: TopicId,
-    pub(super) queue_end: QueueOffset,
-    /// The first fork that the reader may have missed, and whose other history may have had the offset.
-    pub(super) missed: Option<Fork>,
+    /// The most severe one of the forks that the reader has missed.
+    pub(super) verdict: Verdict,
+    /// The cause of the fork that a doubted reader goes back to.
+    pub(super) cause: Option<ForkCause>,
     /// No offset up to this one skips a new message that the reader's consumer group needs.
     pub(super) safe_end: QueueOffset,
-    /// `None` if the reader's admission is up to date.
-    pub(super) admission: Option<Admission>,
+    /// The reader's consumer group has a committed offset that applies to it.
+    pub(super) has_commit: bool,
+    pub(super) is_group_admitted: bool,
+    /// A pull from the wrong offset would reorder messages, even if it is sent back later.
+    pub(super) needs_order: bool,
     resume_at: QueueOffset,
-    has_admitted_clients: bool,
+    /// Each is `None` if it is up to date.
+    own_admission: Option<Admission>,
+    group_admission: Option<Admission>,
+    /// Some fork tells the members of the consumer group apart.
+    judges_members: bool,
+    /// The reader is unknown, and its client id may be on a list.
+    may_be_listed: bool,
 }
 
 impl Evidence {
-    pub(super) fn doubt(&self, reader: &Reader) -> Doubt {
-        // Go and Java 4 reconnect without a heartbeat. Sending an admitted client back would repeat
-        // all that it has consumed since the fork.
-        if reader.expects_heartbeat && self.has_admitted_clients {
-            Doubt::UnknownClient
+    pub(super) fn sent_back(&self, grounds: Grounds) -> Doubt {
+        Doubt::OtherHistory { resume_at: self.resume_at, grounds }
+    }
+
+    /// The admission that a pull needs before it is served.
+    pub(super) fn admission(&self, is_proven: bool) -> Option<Admission> {
+        // Admitting such a connection would clear its client, whoever that turns out to be.
+        let awaits_heartbeat = self.may_be_listed && !is_proven;
+        if self.judges_members && !awaits_heartbeat {
+            self.own_admission
         } else {
-            Doubt::OtherHistory { resume_at: self.resume_at }
+            self.group_admission
         }
     }
 }
@@ -47,8 +63,33 @@ impl OffsetOps {
         }
 
         let unrecorded = self.unrecorded_fork(claim)?;
-        Ok(self.view.read(|state| collect(state, &self.fence.unrecorded(), claim, unrecorded)))
+        let collect = |is_new| {
+            let queue = ForkedQueue { unrecorded, is_new };
+            self.view.read(|state| collect(state, &self.fence.unrecorded(), claim, queue))
+        };
+
+        // The queue's age is read from the store, so only if it can change the verdict.
+        let evidence = collect(true);
+        let depends_on_age = evidence.as_ref().is_some_and(|found| found.cause.is_some());
+        if depends_on_age && !self.is_new_queue(claim)? {
+            return Ok(collect(false));
+        }
+        Ok(evidence)
     }
+
+    fn is_new_queue(&self, claim: &Claim<'_>) -> Result<bool, Error> {
+        let first = QueueOffset(0);
+        let has_first = self.view.queue_range(claim.topic, claim.queue)?.start == first;
+        Ok(has_first && self.is_recent(claim, first)?)
+    }
+}
+
+/// What the state does not tell about a queue.
+#[derive(Clone, Copy)]
+struct ForkedQueue {
+    unrecorded: Option<Fork>,
+    /// Its first message is recent, or it has none yet.
+    is_new: bool,
 }
 
 /// `None` if the queue has no fork, or does not exist.
@@ -56,25 +97,37 @@ fn collect(
     state: &State,
     in_memory: &Admissions,
     claim: &Claim<'_>,
-    unrecorded: Option<Fork>,
+    forked: ForkedQueue,
 ) -> Option<Evidence> {
     // 1. List the queue's forks.
     let Claim { reader, group, topic: name, queue, offset } = *claim;
     let topic = state.catalog.topics.id(name)?;
     let mut forks = state.forks.of_queue(name, topic, queue);
-    forks.extend(unrecorded);
+    forks.extend(forked.unrecorded);
     let last_fork = forks.iter().map(|fork| fork.time).max()?;
 
     // A broadcasting reader keeps its own offsets, so those of its consumer group prove nothing.
     let held = state.topic(name)?.offsets(queue)?;
     let committed = state.committed_offset(group, name, queue).filter(|_| !reader.broadcasts);
 
-    // 2. Find the forks after the reader's last admission whose other history may have had the
-    // offset. The one with the shortest common part decides, so that nothing is skipped.
     let keys = ReaderKeys::of(claim, topic, committed.is_some());
-    let passed = keys.last_passed_fork(&state.admissions, in_memory);
+    let last_passed = |key| state.admissions.last_fork(key).max(in_memory.last_fork(key));
+    let passed = keys.all().filter_map(last_passed).max();
+    let passed_by_group = last_passed(keys.own.of_whole_group());
+
+    let is_listed = state.forks.former_readers(name).map(|list| list.has_group(keys.own.group));
+    let has_restore = forks.iter().any(|fork| fork.cause == ForkCause::Restore);
+
+    // 2. Judge the forks after the reader's last admission whose other history may have had the
+    // offset. The one with the shortest common part decides where it goes, so that nothing is skipped.
     forks.retain(|fork| Some(fork.time) > passed && fork.other_end.is_none_or(|end| offset <= end));
-    let mut missed = forks.into_iter().min_by_key(|fork| fork.common_end);
+    let verdict_of = |fork: &Fork| {
+        let record = record_of(state, claim, topic, fork, forked.is_new);
+        judge(reader, fork.cause, record, passed_by_group >= Some(fork.time))
+    };
+    let verdict = forks.iter().map(verdict_of).max().unwrap_or(Verdict::Believed);
+    let doubted = forks.iter().filter(|fork| verdict_of(fork) != Verdict::Believed);
+    let mut missed = doubted.min_by_key(|fork| fork.common_end).copied();
 
     // After a failover that was called off, only the committed offset is known to skip nothing.
     if let Some(fork) = &mut missed
@@ -91,22 +144,62 @@ fn collect(
     let starts_over = missed.is_some_and(|fork| subscribed_at.is_some_and(|time| time < fork.time));
     let start = if starts_over { held.start } else { common_end };
 
-    // 4. Prepare the reader's admission. It is replicated only if the last fork is recorded.
-    let own = keys.own;
-    let is_replicated = unrecorded.is_none_or(|fork| fork.time < last_fork);
+    // 4. Prepare the admissions. They are replicated only if the last fork is recorded. Without a new
+    // message no reader can pass a restore, so that costs idle queues no entry.
+    let is_replicated = forked.unrecorded.is_none_or(|fork| fork.time < last_fork);
     let admissions = if is_replicated { &state.admissions } else { in_memory };
-    let is_current = admissions.is_current(own, last_fork, state.log_time());
-    let command = AdmitReader { reader: own, fork: last_fork };
+    let first_missed = forks.iter().min_by_key(|fork| fork.common_end);
+    let is_idle = first_missed
+        .is_some_and(|fork| fork.cause == ForkCause::Restore && fork.common_end == held.end);
+    let admission = |reader| {
+        let is_due = !is_idle && !admissions.is_current(reader, last_fork, state.log_time());
+        let command = AdmitReader { reader, fork: last_fork };
+        is_due.then_some(Admission { command, is_replicated })
+    };
 
     Some(Evidence {
         topic,
-        queue_end: held.end,
-        missed,
+        verdict,
+        cause: missed.map(|fork| fork.cause),
         safe_end: common_end.max(committed.unwrap_or_default()),
-        admission: (!is_current).then_some(Admission { command, is_replicated }),
+        has_commit: committed.is_some(),
+        is_group_admitted: passed_by_group >= Some(last_fork),
+        needs_order: has_restore && reader.is_push && state.is_ordered_group(group, name),
         resume_at: committed.unwrap_or(start),
-        has_admitted_clients: state.admissions.has_clients(own) || in_memory.has_clients(own),
+        own_admission: admission(keys.own),
+        group_admission: admission(keys.own.of_whole_group()),
+        judges_members: has_restore || is_listed != Some(false),
+        may_be_listed: !has_restore && is_listed == Some(true) && reader.client == 0,
     })
+}
+
+fn record_of(
+    state: &State,
+    claim: &Claim<'_>,
+    topic: TopicId,
+    fork: &Fork,
+    is_new_queue: bool,
+) -> Record {
+    if fork.cause == ForkCause::Restore {
+        // The lost history may have had a topic of this name. But that is no reason to overrule an
+        // application which chooses its offsets. A topic's version is the time of its last change.
+        let changed = state.topic(claim.topic).map(|known| Timestamp(known.config().version));
+        let is_later_topic = changed > Some(fork.time)
+            && fork.common_end == QueueOffset(0)
+            && !state.forks.was_restored(topic);
+
+        let is_clear = is_later_topic && claim.reader.shares_offsets;
+        return if is_clear { Record::Clear } else { Record::Unknown };
+    }
+
+    let reader =
+        FormerReader { group: tag_hash(claim.group.as_str()), client: claim.reader.client };
+    match state.forks.former_readers(claim.topic) {
+        Some(list) if reader.client != 0 && list.contains(reader) => Record::Client,
+        Some(list) if is_new_queue && list.has_group(reader.group) => Record::Group,
+        None if is_new_queue => Record::Unknown,
+        Some(_) | None => Record::Clear,
+    }
 }
 
 /// The keys under which a reader may have been admitted.
@@ -137,14 +230,7 @@ impl ReaderKeys {
         }
     }
 
-    /// The time of the last fork that the reader has passed under any of its keys.
-    fn last_passed_fork(
-        &self,
-        replicated: &Admissions,
-        in_memory: &Admissions,
-    ) -> Option<Timestamp> {
-        let keys = [Some(self.own), self.connection, self.whole_group];
-        let last_passed = |key| replicated.last_fork(key).max(in_memory.last_fork(key));
-        keys.into_iter().flatten().filter_map(last_passed).max()
+    fn all(&self) -> impl Iterator<Item = ReaderKey> {
+        [Some(self.own), self.connection, self.whole_group].into_iter().flatten()
     }
 }

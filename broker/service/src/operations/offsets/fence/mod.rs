@@ -3,30 +3,42 @@
 //! A re-created topic, a restore and a failover each *fork* a queue: offsets that clients still hold
 //! go to new messages. A number does not show its history, so the fence asks who presents it.
 //!
-//! A reader is *admitted* when it pulls from an offset that skips nothing, or that it has just looked
-//! up. From then on all its offsets are believed. Until then, its pulls beyond the fork are sent
-//! back, and such commits are refused. Forks and admissions are replicated, so every replica and
-//! every later leader decides alike.
+//! 1. A reader is *admitted* when it pulls from an offset that skips nothing, or that was just looked
+//!    up (`lookups`). From then on all its offsets are believed.
+//! 2. Any other reader is believed too, unless there is evidence that it read the other history
+//!    (`verdict`). A deletion records the topic's readers for that (`former_readers`).
+//! 3. With such evidence, its pulls are sent back, and its commits are refused.
+//!
+//! A classic client is unknown on a new connection until its next heartbeat. If that leaves the case
+//! open, its pulls are served, but admit nobody, and its commits wait.
+//!
+//! Forks, former readers and admissions are replicated, so every replica and every later leader
+//! decides alike.
 
 mod evidence;
+mod former_readers;
 mod lookups;
 mod unrecorded;
+mod verdict;
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
-use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
+use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Topic};
 use proto::{hop_rpc::Reader, internal::Unpoisoned};
 
 use super::OffsetOps;
 use crate::machine::offsets::admissions::Admissions;
 use crate::machine::offsets::forks::ForkCause;
 use crate::machine::{AdmitReader, Command, CommitOffset};
+use crate::monitoring::guards::Guard;
 use crate::operations::messages::Pull;
 use crate::replica::Error;
+use crate::replica::guards::Consumer;
 use crate::store::Batch;
 use evidence::Evidence;
 use lookups::Lookups;
+use verdict::{Grounds, Verdict};
 
 /// Tools read single messages as this consumer group, and keep no position.
 const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
@@ -54,13 +66,20 @@ struct Claim<'a> {
     offset: QueueOffset,
 }
 
+impl<'a> Claim<'a> {
+    fn of_pull(pull: &'a Pull, reader: &'a Reader) -> Self {
+        let Pull { group, topic, .. } = pull;
+        Self { reader, group, topic, queue: pull.queue, offset: pull.offset }
+    }
+}
+
 /// Why an offset is not believed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Doubt {
     #[error(
         "the offset may belong to a deleted topic, or be from before a restore or a failover; pull from offset {resume_at} before committing"
     )]
-    OtherHistory { resume_at: QueueOffset },
+    OtherHistory { resume_at: QueueOffset, grounds: Grounds },
     #[error("the queue was re-created or restored; send a heartbeat before committing")]
     UnknownClient,
     #[error("the consumer was sent back, and has not pulled up to this offset since")]
@@ -84,19 +103,37 @@ pub(crate) struct Admission {
 impl OffsetOps {
     /// `None` if the pull may be served. Only the leader may act on any other result.
     pub(crate) fn check_pull(&self, pull: &Pull, reader: &Reader) -> Result<Option<Fenced>, Error> {
-        let Pull { group, topic, .. } = pull;
-        let claim = Claim { reader, group, topic, queue: pull.queue, offset: pull.offset };
+        let claim = Claim::of_pull(pull, reader);
         let Some(evidence) = self.evidence(&claim)? else { return Ok(None) };
 
-        if self.may_skip(&claim, &evidence) {
-            return Ok(Some(Fenced::Doubted(evidence.doubt(reader))));
+        let is_proven = self.is_proven(&claim, &evidence)
+            || (reader.shares_offsets && self.was_served(&claim, &evidence));
+        match evidence.verdict {
+            _ if is_proven => {}
+            Verdict::SentBack(grounds) => {
+                return Ok(Some(Fenced::Doubted(evidence.sent_back(grounds))));
+            }
+            Verdict::Undecided if reader.expects_heartbeat => {
+                if evidence.needs_order || !self.replica.is_leader() {
+                    return Ok(Some(Fenced::Doubted(Doubt::UnknownClient)));
+                }
+                self.fence.lookups.note_undecided(evidence.topic, &claim);
+                return Ok(None);
+            }
+            Verdict::Undecided | Verdict::Believed => {}
         }
 
-        // Without a new message the reader cannot pass the fork, so a restore costs idle queues no entry.
-        let is_idle = evidence.missed.is_some_and(|fork| {
-            fork.cause == ForkCause::Restore && fork.common_end == evidence.queue_end
-        });
-        Ok(evidence.admission.filter(|_| !is_idle).map(Fenced::NeedsAdmission))
+        Ok(evidence.admission(is_proven).map(Fenced::NeedsAdmission))
+    }
+
+    /// Reports that a pull has got the response for a doubt.
+    pub(crate) fn note_doubted_pull(&self, pull: &Pull, reader: &Reader, doubt: Doubt) {
+        let claim = Claim::of_pull(pull, reader);
+        let topic = self.view.read(|state| state.catalog.topics.id(claim.topic));
+        if let (Some(topic), Doubt::OtherHistory { .. }) = (topic, doubt) {
+            self.fence.lookups.note_refusal(topic, &claim);
+        }
+        self.report("pull", &claim, doubt);
     }
 
     /// `None` if the commit may be stored.
@@ -108,22 +145,40 @@ impl OffsetOps {
         let CommitOffset { group, topic, .. } = commit;
         let claim = Claim { reader, group, topic, queue: commit.queue, offset: commit.offset };
         let Some(evidence) = self.evidence(&claim)? else { return Ok(None) };
+        if !self.replica.is_on(Guard::ReusedOffsets) {
+            return Ok(None);
+        }
 
-        let is_doubted = if reader.is_tool {
+        let is_proven = self.is_proven(&claim, &evidence);
+        let doubt = match evidence.verdict {
             // A consumer that has just reconnected can look like a tool, so a tool is believed
             // unless the whole consumer group has yet to come back from a restore.
-            self.may_skip(&claim, &evidence) && self.unpassed_restore(&claim)?.is_some()
-        } else {
-            // Even at offset 0, such a consumer is working on messages of the deleted topic.
-            let holds_deleted_messages = reader.has_pulled
-                && evidence.missed.is_some_and(|fork| fork.cause == ForkCause::Deletion);
-            holds_deleted_messages || self.may_skip(&claim, &evidence)
+            Verdict::SentBack(grounds) if reader.is_tool => {
+                let is_doubted = !is_proven && self.unpassed_restore(&claim)?.is_some();
+                is_doubted.then(|| evidence.sent_back(grounds))
+            }
+            Verdict::SentBack(grounds) => {
+                // Even at offset 0, such a consumer is working on messages of the deleted topic.
+                let holds_deleted_messages =
+                    reader.has_pulled && evidence.cause == Some(ForkCause::Deletion);
+                (holds_deleted_messages || !is_proven).then(|| evidence.sent_back(grounds))
+            }
+            // A client that uses the VIP channel commits over a connection without heartbeats.
+            Verdict::Undecided => {
+                (!is_proven && !self.was_served(&claim, &evidence)).then_some(Doubt::UnknownClient)
+            }
+            Verdict::Believed => None,
         };
 
-        if is_doubted {
-            return Ok(Some(evidence.doubt(reader)));
-        }
-        Ok((reader.commits_unread && claim.offset > evidence.safe_end).then_some(Doubt::Unread))
+        let is_unread = reader.commits_unread && claim.offset > evidence.safe_end;
+        Ok(doubt.or(is_unread.then_some(Doubt::Unread)))
+    }
+
+    /// Reports that a commit was refused.
+    pub(crate) fn note_doubted_commit(&self, commit: &CommitOffset, reader: &Reader, doubt: Doubt) {
+        let CommitOffset { group, topic, .. } = commit;
+        let claim = Claim { reader, group, topic, queue: commit.queue, offset: commit.offset };
+        self.report("commit", &claim, doubt);
     }
 
     pub(crate) async fn admit(&self, admission: Admission, deadline: Instant) -> Result<(), Error> {
@@ -139,9 +194,37 @@ impl OffsetOps {
         Ok(())
     }
 
-    fn may_skip(&self, claim: &Claim<'_>, evidence: &Evidence) -> bool {
-        evidence.missed.is_some()
-            && claim.offset > evidence.safe_end
-            && !self.fence.lookups.explains(evidence.topic, claim)
+    /// Whether the offset skips nothing, or was chosen in this history. While the guard is off, every
+    /// reader is admitted, so that none is sent back when it is turned on again.
+    fn is_proven(&self, claim: &Claim<'_>, evidence: &Evidence) -> bool {
+        claim.offset <= evidence.safe_end
+            || !self.replica.is_on(Guard::ReusedOffsets)
+            || self.fence.lookups.explains(evidence, claim)
+    }
+
+    /// Whether admitted members of the consumer group have pulled up to the offset.
+    fn was_served(&self, claim: &Claim<'_>, evidence: &Evidence) -> bool {
+        let queue = Queue { topic: claim.topic.clone(), id: claim.queue };
+        evidence.is_group_admitted
+            && self.pulled.next(claim.group, &queue).is_some_and(|next| claim.offset <= next)
+            && !self.fence.lookups.has_undecided(evidence.topic, claim)
+    }
+
+    fn report(&self, request: &str, claim: &Claim<'_>, doubt: Doubt) {
+        let Claim { reader, group, topic, queue, offset } = *claim;
+        let outcome = match doubt {
+            Doubt::OtherHistory { resume_at, grounds } => {
+                format!("is sent back to {resume_at}: {grounds}")
+            }
+            Doubt::UnknownClient => {
+                "waits for the client's heartbeat: the queue was re-created or restored".to_owned()
+            }
+            Doubt::Unread => "is refused: the client has not read that far again".to_owned(),
+        };
+        let reason = format!("a {request} of offset {offset} in queue {queue} {outcome}");
+
+        let client = self.clients.member_by_hash(group, reader.client);
+        let consumer = Consumer { group, topic: Some(topic), client: client.as_ref() };
+        self.replica.report_guard(Guard::ReusedOffsets, consumer, &reason);
     }
 }

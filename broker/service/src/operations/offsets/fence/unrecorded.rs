@@ -13,8 +13,8 @@ use crate::machine::{RestorePoint, State};
 use crate::operations::offsets::OffsetOps;
 use crate::replica::Error;
 
-/// How long after a queue's first new message the fork counts for a consumer group without offsets.
-const UNKNOWN_GROUP_WINDOW: Duration = Duration::from_mins(10);
+/// How long after a queue's first new message a fork counts for a reader that is not on its record.
+const RECENT_FORK_WINDOW: Duration = Duration::from_mins(10);
 
 impl OffsetOps {
     pub(super) fn unrecorded_fork(&self, claim: &Claim<'_>) -> Result<Option<Fork>, Error> {
@@ -62,9 +62,13 @@ impl OffsetOps {
         Ok(counts.then_some(Fork { cause: ForkCause::Deletion, time, common_end, other_end: None }))
     }
 
-    fn is_recent(&self, claim: &Claim<'_>, first_new: QueueOffset) -> Result<bool, Error> {
+    pub(super) fn is_recent(
+        &self,
+        claim: &Claim<'_>,
+        first_new: QueueOffset,
+    ) -> Result<bool, Error> {
         let stored = self.view.entry_time(claim.topic, claim.queue, first_new)?;
-        Ok(stored.is_none_or(|time| self.view.now() < time.plus(UNKNOWN_GROUP_WINDOW)))
+        Ok(stored.is_none_or(|time| self.view.now() < time.plus(RECENT_FORK_WINDOW)))
     }
 }
 
@@ -89,6 +93,6 @@ fn last_restore(state: &State, claim: &Claim<'_>) -> Option<RestorePoint> {
     };
 
     // A queue that is created soon after the restore may have existed in the lost history.
-    let empty = (state.log_time() < began.plus(UNKNOWN_GROUP_WINDOW)).then_some(QueueOffset(0));
+    let empty = (state.log_time() < began.plus(RECENT_FORK_WINDOW)).then_some(QueueOffset(0));
     Some(RestorePoint { end: stored.map(|point| point.end).or(empty)?, time: began })
 }

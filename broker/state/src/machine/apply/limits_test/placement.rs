@@ -6,8 +6,10 @@ use proto::internal::placement::Digests;
 use proto::{QueueId, Timestamp, Topic};
 
 use super::commands::Generator;
+use crate::machine::PutFormerReaders;
 use crate::machine::apply::table::Command;
 use crate::machine::offsets::admissions::ReaderKey;
+use crate::machine::offsets::former_readers::{FormerReader, FormerReaders};
 use crate::machine::{
     AdmitReader, ConfirmPlacement, DedupKey, ExpireKeys, FinishHandover, KeyMode, KeyedSend,
     PlacedSend, RecordPurge, RouteKeys, SendKey, Sends, TopicConfig, writable_hosts,
@@ -53,6 +55,7 @@ impl Generator<'_> {
             2 => Command::ExpireKeys(ExpireKeys(vec![topic])),
             3 => Command::RecordPurge(RecordPurge { topic, before: Timestamp(self.u64(60_000)) }),
             4 if self.one_in(2) => self.admit_reader(),
+            4 if self.one_in(2) => self.put_former_readers(),
             _ => self.placed_send(),
         }
     }
@@ -66,6 +69,14 @@ impl Generator<'_> {
             id: self.u64(2),
         };
         Command::AdmitReader(AdmitReader { reader, fork: Timestamp(self.u64(60_000)) })
+    }
+
+    fn put_former_readers(&mut self) -> Command {
+        let count = self.one_of([0, 1, FormerReaders::MAX]);
+        let readers = (0..count).map(|_| FormerReader { group: self.u64(2), client: self.u64(2) });
+        let readers = FormerReaders::new(readers.collect()).unwrap();
+        let deleted_at = Timestamp(self.u64(60_000));
+        Command::PutFormerReaders(PutFormerReaders { topic: self.topic(), deleted_at, readers })
     }
 
     fn send_key(&mut self) -> SendKey {

@@ -1,0 +1,190 @@
+//! consumerProgress.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+use clap::Args;
+use proto::admin::{GroupStats, ListStatsRequest, QueueProgress};
+use proto::{ConsumerGroup, Topic, v2::MessageType};
+use serde_json::json;
+
+use super::connections::{connections, is_producer};
+use super::consumer_group::{find, groups, lag, queues};
+use super::obstacles::Obstacles;
+use super::rollouts::{self, Rollout};
+use crate::admin::session::{Session, if_served};
+use crate::admin::topics::topic;
+use crate::admin::ui::time::{format_time, heading};
+use crate::failure::Failure;
+use crate::output::{Report, Rows};
+
+#[derive(Debug, Args)]
+pub struct Progress {
+    /// Consumer group [default: one summary line for each].
+    #[arg(short = 'g', long = "groupName")]
+    group: Option<ConsumerGroup>,
+    /// Only this topic.
+    #[arg(short = 't', long = "topic", alias = "topicName")]
+    topic: Option<Topic>,
+}
+
+impl Progress {
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        match &self.group {
+            Some(group) => self.of_one(session, group).await,
+            None => self.of_all(session).await,
+        }
+    }
+
+    async fn of_one(&self, session: &Session, group: &ConsumerGroup) -> Result<Report> {
+        let all = queues(session, group.as_str(), None).await?;
+        let stats = group_stats(session, group).await;
+        let parts = stats.as_deref().unwrap_or_default();
+        let obstacles = Obstacles::of(group, parts, self.topic.as_ref().map(Topic::as_str));
+
+        // A group whose settings were deleted may still have offsets, and one that is refused has neither.
+        if all.is_empty() && obstacles.is_empty() && find(session, group).await?.is_none() {
+            // Broadcasting consumers store neither.
+            let clients = connections(session).await?.connections;
+            if !clients.iter().any(|client| client.group == group.as_str() && !is_producer(client))
+            {
+                bail!(Failure::Rejected(format!("consumer group {group} does not exist")));
+            }
+        }
+        let queues = match &self.topic {
+            Some(topic) => queues(session, group.as_str(), Some(topic)).await?,
+            None => all,
+        };
+        let mut rows = Rows::new([
+            "topic",
+            "broker",
+            "queue",
+            "max offset",
+            "next",
+            "committed",
+            "ready",
+            "in flight",
+            "lag",
+            heading("last time (UTC)"),
+        ]);
+        let mut json = Vec::new();
+        for queue in &queues {
+            rows.push([
+                queue.topic.clone(),
+                queue.broker_name.clone(),
+                queue.queue_id.to_string(),
+                queue.max_offset.to_string(),
+                queue.next_offset.to_string(),
+                queue.committed_offset.to_string(),
+                queue.ready.to_string(),
+                queue.lasting.to_string(),
+                lag(queue).to_string(),
+                format_time(queue.last_consumed_ms),
+            ]);
+            json.push(json!({
+                "topic": queue.topic,
+                "broker": queue.broker_name,
+                "queue": queue.queue_id,
+                "max_offset": queue.max_offset,
+                "next_offset": queue.next_offset,
+                "committed_offset": queue.committed_offset,
+                "ready": queue.ready,
+                "in_flight": queue.lasting,
+                "lag": lag(queue),
+                "at_limit": queue.at_limit,
+                "last_consumed_ms": queue.last_consumed_ms,
+            }));
+        }
+        let total: u64 = queues.iter().map(lag).sum();
+        let mut json = json!({ "group": group.as_str(), "lag": total, "queues": json });
+        let by_priority = lag_by_priority(session, &queues).await;
+        if !by_priority.is_empty() {
+            json["lag_by_priority"] = json!(by_priority);
+        }
+        let rollouts = rollouts::list(parts, self.topic.as_ref());
+        if stats.is_ok() {
+            json["rollouts"] = rollouts.iter().map(Rollout::json).collect();
+            json["obstacles"] = obstacles.json();
+        }
+
+        let mut report = Report::new(json).rows(rows).line(format!("total lag: {total}"));
+        for (topic, lags) in by_priority {
+            let lags = lags.iter().rev().map(|(priority, lag)| format!("{priority}: {lag}"));
+            report = report
+                .line(format!("lag by priority in {topic}: {}", Vec::from_iter(lags).join(", ")));
+        }
+
+        let mut lines = Vec::from_iter(rollouts.iter().flat_map(Rollout::lines));
+        lines.extend(obstacles.lines());
+        if let Err(error) = stats {
+            lines.push(format!("warning: rollouts and obstacles are unknown: {error}"));
+        }
+        Ok(lines.into_iter().fold(report, Report::line))
+    }
+
+    async fn of_all(&self, session: &Session) -> Result<Report> {
+        let mut rows = Rows::new(["group", "in order", "attempts", "topics", "in flight", "lag"]);
+        let mut json = Vec::new();
+        let sorted: BTreeMap<_, _> =
+            groups(session).await?.into_iter().map(|group| (group.group.clone(), group)).collect();
+        for (name, group) in sorted {
+            let queues = queues(session, &name, self.topic.as_ref()).await?;
+            let mut topics: Vec<_> = queues.iter().map(|queue| queue.topic.as_str()).collect();
+            topics.sort_unstable();
+            topics.dedup();
+            let in_flight: u64 = queues.iter().map(|queue| queue.lasting).sum();
+            let lag: u64 = queues.iter().map(lag).sum();
+            json.push(json!({
+                "group": name,
+                "fifo": group.fifo,
+                "max_attempts": group.max_attempts,
+                "topics": topics,
+                "in_flight": in_flight,
+                "lag": lag,
+            }));
+            rows.push([
+                name,
+                group.fifo.to_string(),
+                group.max_attempts.to_string(),
+                topics.join(", "),
+                in_flight.to_string(),
+                lag.to_string(),
+            ]);
+        }
+        Ok(Report::new(json!({ "groups": json })).rows(rows))
+    }
+}
+
+/// For each PRIORITY topic among `queues`, the lag by priority over all broker groups.
+async fn lag_by_priority(
+    session: &Session,
+    queues: &[QueueProgress],
+) -> BTreeMap<String, BTreeMap<u32, u64>> {
+    let topics = topic::topics(session).await.unwrap_or_default();
+    let topics = topics.iter().filter(|info| topic::has_type(info, MessageType::Priority));
+    let topics: BTreeSet<_> = topics.map(topic::name).collect();
+    let mut lags = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for queue in queues.iter().filter(|queue| topics.contains(queue.topic.as_str())) {
+        *lags.entry(queue.topic.clone()).or_default().entry(queue.queue_id).or_default() +=
+            lag(queue);
+    }
+    lags
+}
+
+/// A consumer group whose members are refused has no other trace on the brokers.
+pub(in crate::admin) async fn has_obstacles(session: &Session, group: &ConsumerGroup) -> bool {
+    let parts = group_stats(session, group).await.unwrap_or_default();
+    !Obstacles::of(group, &parts, None).is_empty()
+}
+
+/// The consumer group on each broker group. An earlier release has none.
+async fn group_stats(session: &Session, group: &ConsumerGroup) -> Result<Vec<GroupStats>, Failure> {
+    let mut request = ListStatsRequest::default();
+    request.group = group.to_string();
+    request.with_groups = true;
+
+    let call = session.call(request, |mut c, r| async move { if_served(c.list_stats(r).await) });
+    let stats = call.await?.unwrap_or_default();
+    Failure::of(stats.error)?;
+    Ok(stats.groups)
+}
