@@ -197,8 +197,8 @@ fn record_of(
     match state.forks.former_readers(claim.topic) {
         Some(list) if reader.client != 0 && list.contains(reader) => Record::Client,
         Some(list) if is_new_queue && list.has_group(reader.group) => Record::Group,
-        None if is_new_queue => Record::Unknown,
-        Some(_) | None => Record::Clear,
+        Some(_) => Record::Clear,
+        None => Record::Unknown,
     }
 }
 

@@ -14,7 +14,7 @@ use crate::replica::Error;
 
 impl OffsetOps {
     /// Runs the deletion of a topic, and then records its readers. Without that record, every reader
-    /// of the next topic of this name may be a former one for some minutes.
+    /// of the next topic of this name may be a former one.
     pub(crate) async fn deleting_topic(
         &self,
         topic: &Topic,
