@@ -278,3 +278,74 @@ async fn a_broadcasting_consumer_that_was_stopped_for_the_deletion_is_sent_back(
     assert_sent_to(&cache.call(pull(20)).await, "0");
     cluster.finish().await;
 }
+
+/// Creates the topic, and stores this many messages in it.
+async fn fill(cluster: &Cluster, count: usize) {
+    cluster.topic(TOPIC, 1).await;
+    let mut producer = open_served(cluster.nodes[0].addresses.client).await;
+    for _ in 0..count {
+        producer.ok(send(TOPIC, "body")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_that_passes_the_old_end_before_its_heartbeat_is_sent_back_all_the_same() {
+    let cluster = recreated(Cluster::of(1).start().await, &["early", "late"]).await;
+    let address = cluster.nodes[0].addresses.client;
+    let mut early = open_served(address).await;
+    early.ok(heartbeat("early")).await;
+    early.ok(pull(0).with("maxMsgNums", 4)).await;
+    early.ok(commit(4)).await;
+    for _ in 0..30 {
+        early.ok(send(TOPIC, "body")).await;
+    }
+
+    let mut late = open_served(address).await;
+    late.ok(pull(40).with("maxMsgNums", 10)).await;
+    late.ok(pull(50).with("sysFlag", 5).with("commitOffset", 50)).await;
+    assert_ne!(late.call(commit(60)).await.code, 0);
+
+    late.ok(heartbeat("late")).await;
+    assert_sent_to(&late.call(pull(60)).await, "4");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_stopped_before_the_deletion_is_sent_back_after_another_has_read() {
+    let cluster = Cluster::of(1).start().await;
+    let address = cluster.nodes[0].addresses.client;
+    let join = async |client| {
+        let mut member = open_served(address).await;
+        member.ok(Frame { version: 477, ..push_heartbeat(client, GROUP, "BROADCASTING") }).await;
+        member
+    };
+
+    fill(&cluster, 20).await;
+    let mut stopped = join("stopped").await;
+    stopped.ok(pull(0)).await;
+    stopped.ok(Frame::new(35).with("consumerGroup", GROUP)).await;
+    let mut running = join("running").await;
+    running.ok(pull(0)).await;
+
+    admin(&cluster, &format!("deleteTopic -t {TOPIC} --yes")).await;
+    fill(&cluster, 30).await;
+    running.ok(pull(0)).await;
+    assert_sent_to(&join("stopped").await.call(pull(20)).await, "0");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_has_just_started_does_not_claim_to_know_the_readers() {
+    let cluster = Cluster::of(1).start().await;
+    let node = &cluster.nodes[0];
+    fill(&cluster, 20).await;
+    node.restart();
+    cluster.leader().await;
+
+    admin(&cluster, &format!("deleteTopic -t {TOPIC} --yes")).await;
+    fill(&cluster, 30).await;
+    let mut returning = open_served(node.addresses.client).await;
+    returning.ok(heartbeat("returning")).await;
+    assert_sent_to(&returning.call(pull(20)).await, "0");
+    cluster.finish().await;
+}

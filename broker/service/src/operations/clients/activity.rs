@@ -9,6 +9,8 @@ use super::Names;
 
 /// Entries of each table. Beyond it all are forgotten, and learned again.
 const MAX_ENTRIES: usize = 262_144;
+/// The same for the known pullers of one topic.
+const MAX_KNOWN_PULLERS: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerActivity(Mutex<Tables>);
@@ -20,9 +22,35 @@ type Pullers = HashMap<(ConsumerGroup, QueueId), Option<ClientId>>;
 struct Tables {
     last_pullers: HashMap<Topic, Pullers>,
     puller_count: usize,
+    known_pullers: KnownPullers,
     /// The last client that got each lock, unless it has released it.
     last_lockers: HashMap<(ConsumerGroup, Queue), ClientId>,
     max_attempts: HashMap<ConsumerGroup, u32>,
+}
+
+/// The clients that have pulled each topic. One that has stopped may return with its offsets.
+#[derive(Debug, Default)]
+struct KnownPullers {
+    by_topic: HashMap<Topic, HashSet<(ConsumerGroup, ClientId)>>,
+    len: usize,
+}
+
+impl KnownPullers {
+    fn add(&mut self, topic: &Topic, group: &ConsumerGroup, client: &ClientId) {
+        if self.len >= MAX_ENTRIES {
+            *self = Self::default();
+        }
+        if self.by_topic.get(topic).is_some_and(|pullers| pullers.len() >= MAX_KNOWN_PULLERS) {
+            self.remove_topic(topic);
+        }
+
+        let pullers = self.by_topic.entry(topic.clone()).or_default();
+        self.len += usize::from(pullers.insert((group.clone(), client.clone())));
+    }
+
+    fn remove_topic(&mut self, topic: &Topic) {
+        self.len -= self.by_topic.remove(topic).map_or(0, |pullers| pullers.len());
+    }
 }
 
 impl ConsumerActivity {
@@ -37,13 +65,14 @@ impl ConsumerActivity {
             tables.puller_count = 0;
         }
 
-        let pullers = tables.last_pullers.entry(queue.topic).or_default();
-        let last = pullers.entry((group, queue.id)).or_insert_with(|| {
+        let pullers = tables.last_pullers.entry(queue.topic.clone()).or_default();
+        let last = pullers.entry((group.clone(), queue.id)).or_insert_with(|| {
             tables.puller_count += 1;
             None
         });
-        if client.is_some() {
-            *last = client;
+        if let Some(client) = client.filter(|client| last.as_ref() != Some(client)) {
+            tables.known_pullers.add(&queue.topic, &group, &client);
+            *last = Some(client);
         }
     }
 
@@ -51,11 +80,14 @@ impl ConsumerActivity {
         self.lock().last_pullers.get(&queue.topic)?.get(&(group.clone(), queue.id))?.clone()
     }
 
-    /// The last puller of each consumer group in each queue of a topic.
+    /// Those that have pulled a topic at this leader, with repeats.
     pub(crate) fn pullers_of(&self, topic: &Topic) -> Vec<(ConsumerGroup, Option<ClientId>)> {
         let tables = self.lock();
-        let pullers = tables.last_pullers.get(topic).into_iter().flatten();
-        pullers.map(|((group, _), client)| (group.clone(), client.clone())).collect()
+        let last = tables.last_pullers.get(topic).into_iter().flatten();
+        let known = tables.known_pullers.by_topic.get(topic).into_iter().flatten();
+
+        let last = last.map(|((group, _), client)| (group.clone(), client.clone()));
+        last.chain(known.map(|(group, client)| (group.clone(), Some(client.clone())))).collect()
     }
 
     /// The topics that these consumer groups have pulled, even without a subscription.
@@ -69,6 +101,7 @@ impl ConsumerActivity {
     pub(crate) fn remove_topic(&self, topic: &Topic) {
         let mut tables = self.lock();
         tables.puller_count -= tables.last_pullers.remove(topic).map_or(0, |pullers| pullers.len());
+        tables.known_pullers.remove_topic(topic);
     }
 
     pub(super) fn note_lock(&self, group: &ConsumerGroup, queue: &Queue, client: &ClientId) {

@@ -21,7 +21,7 @@ impl AnnouncePeriod {
 /// Time after which a new leader knows every client: access points open their sessions as soon as
 /// they learn of it, which takes milliseconds. A member that asked earlier could appear to be the
 /// only one, and take the queues of all others.
-const ANNOUNCE_PERIOD: Duration = Duration::from_millis(500);
+pub(super) const ANNOUNCE_PERIOD: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {

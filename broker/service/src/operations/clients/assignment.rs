@@ -1,11 +1,12 @@
 //! Lists the members of a consumer group that share a topic's queues.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use proto::{ClientId, ConsumerGroup, Topic, internal::Unpoisoned};
 use raft::Term;
 
 use super::ClientOps;
+use super::announce_period::ANNOUNCE_PERIOD;
 use crate::replica::Error;
 
 impl ClientOps {
@@ -40,6 +41,12 @@ impl ClientOps {
             }
             tokio::time::sleep(left).await;
         }
+    }
+
+    /// How long this node has been the leader.
+    pub(crate) fn time_as_leader(&self) -> Duration {
+        let term = self.replica.role.borrow().term;
+        (Instant::now() + ANNOUNCE_PERIOD).saturating_duration_since(self.announce_deadline(term))
     }
 
     fn announce_deadline(&self, term: Term) -> Instant {

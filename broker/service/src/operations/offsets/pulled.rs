@@ -28,7 +28,9 @@ struct Position {
     next: u64,
     /// The committed offset at the time of the pull.
     committed: u64,
-    /// The first pull that went beyond this committed offset.
+    /// The end of the messages that were pulled. The filter may have passed over later ones.
+    delivered_end: u64,
+    /// The first pull of a message beyond this committed offset.
     since: Instant,
 }
 
@@ -37,18 +39,31 @@ impl PullOffsets {
         self.0.lock().unpoisoned()
     }
 
-    pub(crate) fn note(&self, group: ConsumerGroup, queue: Queue, next: u64, committed: u64) {
+    /// `delivered_end` is 0 if the pull has delivered nothing.
+    pub(crate) fn note(
+        &self,
+        group: ConsumerGroup,
+        queue: Queue,
+        next: u64,
+        committed: u64,
+        delivered_end: u64,
+    ) {
         let mut positions = self.lock();
         if positions.len >= MAX_POSITIONS {
             *positions = Positions::default();
         }
 
         let queues = positions.by_group.entry(group).or_default();
-        let since = match queues.get(&queue) {
-            Some(last) if last.committed == committed && last.next > committed => last.since,
+        let last = queues.get(&queue).copied();
+        let since = match last {
+            Some(last) if last.committed == committed && last.delivered_end > committed => {
+                last.since
+            }
             Some(_) | None => Instant::now(),
         };
-        let last = queues.insert(queue, Position { next, committed, since });
+        let delivered_end = delivered_end.max(last.map_or(0, |last| last.delivered_end)).min(next);
+
+        queues.insert(queue, Position { next, committed, delivered_end, since });
         positions.len += usize::from(last.is_none());
     }
 
@@ -64,7 +79,9 @@ impl PullOffsets {
         committed: QueueOffset,
     ) -> Option<Duration> {
         let position = *self.lock().by_group.get(group)?.get(queue)?;
-        (position.committed..position.next).contains(&committed.0).then(|| position.since.elapsed())
+        (position.committed..position.delivered_end)
+            .contains(&committed.0)
+            .then(|| position.since.elapsed())
     }
 
     pub(super) fn remove_topic(&self, topic: &Topic, groups: &BTreeSet<ConsumerGroup>) {

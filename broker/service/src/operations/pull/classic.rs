@@ -303,7 +303,8 @@ impl PullOps {
         let committed = committed.map_or(0, |at| at.0);
         if *source == Source::Leader {
             let queue = Queue { topic: topic.clone(), id: *queue };
-            self.offsets.pulled.note(group.clone(), queue, pulled.next.0, committed);
+            let delivered_end = pulled.delivered.last().map_or(0, |(offset, _)| offset.0 + 1);
+            self.offsets.pulled.note(group.clone(), queue, pulled.next.0, committed, delivered_end);
         } else {
             self.served.note(pull, |report| {
                 report.position = Some((pulled.next.0, committed));

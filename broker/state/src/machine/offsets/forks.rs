@@ -151,13 +151,6 @@ impl Forks {
         self.former_readers.get(topic)
     }
 
-    /// Whether the last restore found messages in any queue of the topic.
-    pub fn was_restored(&self, topic: TopicId) -> bool {
-        let queues = (topic, QueueId(0))..=(topic, QueueId(u32::MAX));
-        let ends = self.restores.values().next_back();
-        ends.is_some_and(|ends| ends.range(queues).next().is_some())
-    }
-
     pub fn last_restore(&self) -> Option<Timestamp> {
         self.restores.keys().next_back().copied()
     }

@@ -1,6 +1,6 @@
 //! Collects the forks of a queue, and what they have on record about one of its readers.
 
-use proto::{QueueOffset, Timestamp, lite::is_lite, tag_hash};
+use proto::{QueueOffset, lite::is_lite, tag_hash};
 
 use super::verdict::{Grounds, Record, Verdict, judge};
 use super::{Admission, Claim, Doubt, TOOLS_GROUP};
@@ -63,8 +63,10 @@ impl OffsetOps {
         }
 
         let unrecorded = self.unrecorded_fork(claim)?;
+        let topic = self.view.read(|state| state.catalog.topics.id(claim.topic));
+        let has_undecided = topic.is_some_and(|id| self.fence.lookups.has_undecided(id, claim));
         let collect = |is_new| {
-            let queue = ForkedQueue { unrecorded, is_new };
+            let queue = ForkedQueue { unrecorded, is_new, has_undecided };
             self.view.read(|state| collect(state, &self.fence.unrecorded(), claim, queue))
         };
 
@@ -90,6 +92,8 @@ struct ForkedQueue {
     unrecorded: Option<Fork>,
     /// Its first message is recent, or it has none yet.
     is_new: bool,
+    /// A pull of the reader's consumer group was just served without a verdict.
+    has_undecided: bool,
 }
 
 /// `None` if the queue has no fork, or does not exist.
@@ -120,11 +124,16 @@ fn collect(
 
     // 2. Judge the forks after the reader's last admission whose other history may have had the
     // offset. The one with the shortest common part decides where it goes, so that nothing is skipped.
-    forks.retain(|fork| Some(fork.time) > passed && fork.other_end.is_none_or(|end| offset <= end));
-    let verdict_of = |fork: &Fork| {
-        let record = record_of(state, claim, topic, fork, forked.is_new);
-        judge(reader, fork.cause, record, passed_by_group >= Some(fork.time))
+    // A reader that was served without a verdict can have carried a stale offset past any end.
+    let record = |fork: &Fork| record_of(state, claim, fork, forked.is_new);
+    let may_be_stale = |fork: &Fork| match record(fork) {
+        Record::Client => true,
+        _ if forked.has_undecided => true,
+        _ => fork.other_end.is_none_or(|end| offset <= end),
     };
+    forks.retain(|fork| Some(fork.time) > passed && may_be_stale(fork));
+    let verdict_of =
+        |fork: &Fork| judge(reader, fork.cause, record(fork), passed_by_group >= Some(fork.time));
     let verdict = forks.iter().map(verdict_of).max().unwrap_or(Verdict::Believed);
     let doubted = forks.iter().filter(|fork| verdict_of(fork) != Verdict::Believed);
     let mut missed = doubted.min_by_key(|fork| fork.common_end).copied();
@@ -173,23 +182,9 @@ fn collect(
     })
 }
 
-fn record_of(
-    state: &State,
-    claim: &Claim<'_>,
-    topic: TopicId,
-    fork: &Fork,
-    is_new_queue: bool,
-) -> Record {
+fn record_of(state: &State, claim: &Claim<'_>, fork: &Fork, is_new_queue: bool) -> Record {
     if fork.cause == ForkCause::Restore {
-        // The lost history may have had a topic of this name. But that is no reason to overrule an
-        // application which chooses its offsets. A topic's version is the time of its last change.
-        let changed = state.topic(claim.topic).map(|known| Timestamp(known.config().version));
-        let is_later_topic = changed > Some(fork.time)
-            && fork.common_end == QueueOffset(0)
-            && !state.forks.was_restored(topic);
-
-        let is_clear = is_later_topic && claim.reader.shares_offsets;
-        return if is_clear { Record::Clear } else { Record::Unknown };
+        return Record::Unknown;
     }
 
     let reader =
@@ -197,6 +192,7 @@ fn record_of(
     match state.forks.former_readers(claim.topic) {
         Some(list) if reader.client != 0 && list.contains(reader) => Record::Client,
         Some(list) if is_new_queue && list.has_group(reader.group) => Record::Group,
+        Some(list) if reader.client == 0 && list.has_group(reader.group) => Record::Members,
         Some(_) => Record::Clear,
         None => Record::Unknown,
     }

@@ -1,16 +1,19 @@
 //! Records who has read a topic when it is deleted.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use proto::internal::ErrorChain;
-use proto::{ConsumerGroup, Topic, tag_hash};
+use proto::{ConsumerGroup, QueueOffset, Topic, tag_hash};
 
 use crate::machine::base::level;
 use crate::machine::offsets::former_readers::{FormerReader, FormerReaders};
 use crate::machine::{Command, PutFormerReaders};
 use crate::operations::offsets::OffsetOps;
 use crate::replica::Error;
+
+/// A classic client that has lost its connection is back with a heartbeat after this time.
+const RETURN_TIME: Duration = Duration::from_secs(35);
 
 impl OffsetOps {
     /// Runs the deletion of a topic, and then records its readers. Without that record, every reader
@@ -23,7 +26,7 @@ impl OffsetOps {
     ) -> Result<(), Error> {
         self.clients.await_announcements().await?;
         let groups = self.reading_groups(topic);
-        let readers = self.list_readers(topic, &groups);
+        let readers = self.list_readers(topic, &groups).filter(|_| self.knows_readers(topic));
 
         deletion.await?;
         self.clients.activity.remove_topic(topic);
@@ -41,6 +44,20 @@ impl OffsetOps {
             tracing::warn!(%topic, error = %ErrorChain(&error), "failed to record the readers of a deleted topic; if it is re-created, new readers may be sent back once");
         }
         Ok(())
+    }
+
+    /// False while clients that read the topic under an earlier leader may be on their way back.
+    fn knows_readers(&self, topic: &Topic) -> bool {
+        let time_as_leader = self.clients.time_as_leader();
+        if time_as_leader >= RETURN_TIME {
+            return true;
+        }
+
+        let elected_at = self.view.now().minus(time_as_leader);
+        self.view.queue_ends(topic).into_iter().all(|(queue, start, end)| {
+            let first_time = self.view.entry_time(topic, queue, start).ok().flatten();
+            end == QueueOffset(0) || first_time.is_some_and(|time| time >= elected_at)
+        })
     }
 
     /// The consumer groups with offsets in the topic, a member that subscribes to it, or a recent pull.

@@ -31,6 +31,8 @@ pub(super) enum Record {
     Client,
     /// It lists the consumer group, and the fork is recent.
     Group,
+    /// It lists the consumer group, the fork is older, and the client is unknown.
+    Members,
     /// The readers of the other history are unknown, so it may be one of them.
     Unknown,
     /// It has nothing against the reader.
@@ -56,6 +58,7 @@ pub(super) fn judge(
         // offsets from a broker, and this history has given none to its consumer group.
         Record::Clear if reader.is_push && reader.broadcasts && !is_group_admitted => sent_back,
         Record::Clear => Verdict::Believed,
+        Record::Members => Verdict::Undecided,
 
         Record::Group | Record::Unknown if !is_group_admitted => sent_back,
         Record::Group | Record::Unknown if reader.client == 0 => Verdict::Undecided,
