@@ -8,7 +8,10 @@ use std::{
     time::Instant,
 };
 
-use proto::{ConsumerGroup, classic::Consumer, hop_rpc::Reader, internal::Unpoisoned, tag_hash};
+use proto::{
+    ConsumerGroup, classic::Consumer, clock::millis, hop_rpc::Reader, internal::Unpoisoned,
+    tag_hash,
+};
 
 use super::clients::NEXT_HEARTBEAT_TIMEOUT;
 
@@ -76,6 +79,7 @@ impl Identity {
 
         let mut reader = self.reader_with(0);
         reader.expects_heartbeat = now < first + NEXT_HEARTBEAT_TIMEOUT;
+        reader.connection_age_ms = millis(now - self.opened);
         reader
     }
 

@@ -50,7 +50,7 @@ pub(crate) async fn report(state: Arc<State>) {
                 ForwardContext { caller, metadata, group, retry, hold: HOLD, can_reroute: true };
             reports.push(async move {
                 if let Err(error) = forwarder.call::<ReportDenials>(&context, request).await {
-                    debug!(%group, %error, "failed to report refused consumers");
+                    debug!(%group, error = %error, "failed to report refused consumers");
                 }
             });
         }

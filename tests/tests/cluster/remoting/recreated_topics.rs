@@ -302,11 +302,11 @@ async fn a_reader_that_passes_the_old_end_before_its_heartbeat_is_sent_back_all_
 
     let mut late = open_served(address).await;
     late.ok(pull(40).with("maxMsgNums", 10)).await;
-    late.ok(pull(50).with("sysFlag", 5).with("commitOffset", 50)).await;
-    assert_ne!(late.call(commit(60)).await.code, 0);
+    late.ok(pull(50).with("maxMsgNums", 5).with("sysFlag", 5).with("commitOffset", 50)).await;
+    assert_ne!(late.call(commit(55)).await.code, 0);
 
     late.ok(heartbeat("late")).await;
-    assert_sent_to(&late.call(pull(60)).await, "4");
+    assert_sent_to(&late.call(pull(55)).await, "4");
     cluster.finish().await;
 }
 
@@ -347,5 +347,25 @@ async fn a_leader_that_has_just_started_does_not_claim_to_know_the_readers() {
     let mut returning = open_served(node.addresses.client).await;
     returning.ok(heartbeat("returning")).await;
     assert_sent_to(&returning.call(pull(20)).await, "0");
+
+    // If it were served, it could pass the old end before its heartbeat.
+    returning.ok(pull(0)).await;
+    let mut unknown = open_served(node.addresses.client).await;
+    assert_eq!(unknown.call(pull(20).with("sysFlag", 20)).await.code, 24);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stale_commit_before_the_first_pull_of_a_connection_is_refused() {
+    let cluster = recreated(Cluster::of(1).start().await, &["early", "late"]).await;
+    let address = cluster.nodes[0].addresses.client;
+    let mut early = open_served(address).await;
+    early.ok(heartbeat("early")).await;
+    early.ok(commit(0)).await;
+    early.ok(pull(0)).await;
+
+    let mut late = open_served(address).await;
+    late.send(commit(20).one_way()).await;
+    assert_eq!(committed(&mut late).await, "0");
     cluster.finish().await;
 }

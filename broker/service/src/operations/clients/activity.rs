@@ -58,7 +58,7 @@ impl ConsumerActivity {
         self.0.lock().unpoisoned()
     }
 
-    pub(crate) fn note_pull(&self, group: ConsumerGroup, queue: Queue, client: Option<ClientId>) {
+    pub(crate) fn note_pull(&self, group: &ConsumerGroup, queue: &Queue, client: Option<ClientId>) {
         let tables = &mut *self.lock();
         if tables.puller_count >= MAX_ENTRIES {
             tables.last_pullers.clear();
@@ -71,7 +71,7 @@ impl ConsumerActivity {
             None
         });
         if let Some(client) = client.filter(|client| last.as_ref() != Some(client)) {
-            tables.known_pullers.add(&queue.topic, &group, &client);
+            tables.known_pullers.add(&queue.topic, group, &client);
             *last = Some(client);
         }
     }

@@ -9,7 +9,7 @@ mod pulled;
 mod start;
 pub mod task;
 
-pub(crate) use fence::{Doubt, Fenced};
+pub(crate) use fence::{Doubt, Fenced, TOOLS_GROUP};
 
 use std::sync::Arc;
 

@@ -107,7 +107,7 @@ impl PullOps {
                 self.clients.registry().seen(client, Instant::now());
             }
             let queue = Queue { topic: pull.topic.clone(), id: pull.queue };
-            self.clients.activity.note_pull(pull.group.clone(), queue, pull.client.clone());
+            self.clients.activity.note_pull(&pull.group, &queue, pull.client.clone());
         }
 
         self.quotas.check_quotas(pull.consumer())?;

@@ -73,7 +73,7 @@ impl PullOps {
                 );
             }
             let queue = Queue { topic, id: QueueId(queue.id) };
-            self.clients.activity.note_pull(group.clone(), queue.clone(), client_id.parse().ok());
+            self.clients.activity.note_pull(&group, &queue, client_id.parse().ok());
             if let Some(next) = next {
                 let delivered_end = if messages > 0 { next } else { 0 };
                 self.offsets.pulled.note(group, queue, next, committed, delivered_end);

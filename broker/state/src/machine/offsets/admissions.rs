@@ -115,6 +115,12 @@ impl Admissions {
         admission.fork >= fork && !needs_renewal
     }
 
+    /// Whether any client id of the reader's consumer group is admitted to its queue.
+    pub fn has_clients(&self, reader: ReaderKey) -> bool {
+        let client = |id| ReaderKey { is_client: true, id, ..reader };
+        self.by_reader.range(client(0)..=client(u64::MAX)).next().is_some()
+    }
+
     pub fn admit(&mut self, batch: &mut Batch, reader: ReaderKey, fork: Timestamp, now: Timestamp) {
         for key in [reader, reader.of_whole_group()] {
             let fork = fork.max(self.last_fork(key).unwrap_or_default());

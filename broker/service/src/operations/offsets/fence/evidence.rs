@@ -1,6 +1,8 @@
 //! Collects the forks of a queue, and what they have on record about one of its readers.
 
-use proto::{QueueOffset, lite::is_lite, tag_hash};
+use std::time::Duration;
+
+use proto::{QueueOffset, Timestamp, lite::is_lite, tag_hash};
 
 use super::verdict::{Grounds, Record, Verdict, judge};
 use super::{Admission, Claim, Doubt, TOOLS_GROUP};
@@ -16,15 +18,21 @@ pub(super) struct Evidence {
     pub(super) topic: TopicId,
     /// The most severe one of the forks that the reader has missed.
     pub(super) verdict: Verdict,
-    /// The cause of the fork that a doubted reader goes back to.
-    pub(super) cause: Option<ForkCause>,
+    /// The fork that a doubted reader goes back to.
+    pub(super) missed: Option<Fork>,
     /// No offset up to this one skips a new message that the reader's consumer group needs.
     pub(super) safe_end: QueueOffset,
     /// The reader's consumer group has a committed offset that applies to it.
     pub(super) has_commit: bool,
     pub(super) is_group_admitted: bool,
+    /// Some member was admitted by its client id, and may be back on another connection.
+    pub(super) has_admitted_clients: bool,
+    /// The reader is unknown, and its connection is older than the last fork.
+    pub(super) has_old_connection: bool,
     /// A pull from the wrong offset would reorder messages, even if it is sent back later.
     pub(super) needs_order: bool,
+    /// No list names the readers, so one that passes the deleted topic's end cannot be found again.
+    pub(super) may_escape: bool,
     resume_at: QueueOffset,
     /// Each is `None` if it is up to date.
     own_admission: Option<Admission>,
@@ -65,14 +73,17 @@ impl OffsetOps {
         let unrecorded = self.unrecorded_fork(claim)?;
         let topic = self.view.read(|state| state.catalog.topics.id(claim.topic));
         let has_undecided = topic.is_some_and(|id| self.fence.lookups.has_undecided(id, claim));
+        let connection_age = Duration::from_millis(claim.reader.connection_age_ms);
+        let connected_at =
+            (!connection_age.is_zero()).then(|| self.view.now().minus(connection_age));
         let collect = |is_new| {
-            let queue = ForkedQueue { unrecorded, is_new, has_undecided };
+            let queue = ForkedQueue { unrecorded, is_new, has_undecided, connected_at };
             self.view.read(|state| collect(state, &self.fence.unrecorded(), claim, queue))
         };
 
         // The queue's age is read from the store, so only if it can change the verdict.
         let evidence = collect(true);
-        let depends_on_age = evidence.as_ref().is_some_and(|found| found.cause.is_some());
+        let depends_on_age = evidence.as_ref().is_some_and(|found| found.missed.is_some());
         if depends_on_age && !self.is_new_queue(claim)? {
             return Ok(collect(false));
         }
@@ -94,6 +105,8 @@ struct ForkedQueue {
     is_new: bool,
     /// A pull of the reader's consumer group was just served without a verdict.
     has_undecided: bool,
+    /// When an unknown reader's connection was opened.
+    connected_at: Option<Timestamp>,
 }
 
 /// `None` if the queue has no fork, or does not exist.
@@ -114,7 +127,9 @@ fn collect(
     let held = state.topic(name)?.offsets(queue)?;
     let committed = state.committed_offset(group, name, queue).filter(|_| !reader.broadcasts);
 
-    let keys = ReaderKeys::of(claim, topic, committed.is_some());
+    let has_old_connection = forked.connected_at.is_some_and(|time| time < last_fork);
+    let may_continue_group = committed.is_none() && !has_old_connection;
+    let keys = ReaderKeys::of(claim, topic, may_continue_group);
     let last_passed = |key| state.admissions.last_fork(key).max(in_memory.last_fork(key));
     let passed = keys.all().filter_map(last_passed).max();
     let passed_by_group = last_passed(keys.own.of_whole_group());
@@ -166,14 +181,24 @@ fn collect(
         is_due.then_some(Admission { command, is_replicated })
     };
 
+    // A short job never shows its client id, and must not wait for days.
+    let has_admitted_clients =
+        state.admissions.has_clients(keys.own) || in_memory.has_clients(keys.own);
+    let may_escape = is_listed.is_none()
+        && missed.is_some_and(|fork| fork.cause == ForkCause::Deletion)
+        && (forked.is_new || has_admitted_clients && !reader.shares_offsets);
+
     Some(Evidence {
         topic,
         verdict,
-        cause: missed.map(|fork| fork.cause),
+        missed,
         safe_end: common_end.max(committed.unwrap_or_default()),
         has_commit: committed.is_some(),
         is_group_admitted: passed_by_group >= Some(last_fork),
+        has_admitted_clients,
+        has_old_connection,
         needs_order: has_restore && reader.is_push && state.is_ordered_group(group, name),
+        may_escape,
         resume_at: committed.unwrap_or(start),
         own_admission: admission(keys.own),
         group_admission: admission(keys.own.of_whole_group()),
@@ -210,14 +235,14 @@ struct ReaderKeys {
 }
 
 impl ReaderKeys {
-    fn of(claim: &Claim<'_>, topic: TopicId, group_has_committed: bool) -> Self {
+    fn of(claim: &Claim<'_>, topic: TopicId, may_continue_group: bool) -> Self {
         let reader = claim.reader;
         let group = tag_hash(claim.group.as_str());
         let key = |is_client, id| ReaderKey { topic, queue: claim.queue, group, is_client, id };
 
         let connection = key(false, reader.connection);
         let own = if reader.client == 0 { connection } else { key(true, reader.client) };
-        let speaks_for_group = reader.is_tool || (reader.shares_offsets && !group_has_committed);
+        let speaks_for_group = reader.is_tool || (reader.shares_offsets && may_continue_group);
 
         Self {
             own,

@@ -61,7 +61,7 @@ impl OffsetOps {
     }
 
     /// The consumer groups with offsets in the topic, a member that subscribes to it, or a recent pull.
-    fn reading_groups(&self, topic: &Topic) -> BTreeSet<ConsumerGroup> {
+    pub(crate) fn reading_groups(&self, topic: &Topic) -> BTreeSet<ConsumerGroup> {
         let mut groups = self.view.read(|state| state.groups_reading(topic));
         let classic = self.clients.classic.groups_of(topic.as_str());
         groups.extend(classic.iter().filter_map(|group| group.parse().ok()));

@@ -41,7 +41,7 @@ use lookups::Lookups;
 use verdict::{Grounds, Verdict};
 
 /// Tools read single messages as this consumer group, and keep no position.
-const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
+pub(crate) const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
 
 /// The part of the evidence that is not replicated.
 #[derive(Debug, Default)]
@@ -106,15 +106,22 @@ impl OffsetOps {
         let claim = Claim::of_pull(pull, reader);
         let Some(evidence) = self.evidence(&claim)? else { return Ok(None) };
 
-        let is_proven = self.is_proven(&claim, &evidence)
-            || (reader.shares_offsets && self.was_served(&claim, &evidence));
+        let grounds_without_id = self.grounds_without_id(&claim, &evidence);
+        let continues = reader.shares_offsets
+            && grounds_without_id.is_none()
+            && self.was_served(&claim, &evidence);
+        let is_proven = continues || self.is_proven(&claim, &evidence);
+
         match evidence.verdict {
             _ if is_proven => {}
             Verdict::SentBack(grounds) => {
                 return Ok(Some(Fenced::Doubted(evidence.sent_back(grounds))));
             }
             Verdict::Undecided if reader.expects_heartbeat => {
-                if evidence.needs_order || !self.replica.is_leader() {
+                if let Some(grounds) = grounds_without_id {
+                    return Ok(Some(Fenced::Doubted(evidence.sent_back(grounds))));
+                }
+                if evidence.needs_order || evidence.may_escape || !self.replica.is_leader() {
                     return Ok(Some(Fenced::Doubted(Doubt::UnknownClient)));
                 }
                 self.fence.lookups.note_undecided(evidence.topic, &claim);
@@ -159,13 +166,16 @@ impl OffsetOps {
             }
             Verdict::SentBack(grounds) => {
                 // Even at offset 0, such a consumer is working on messages of the deleted topic.
-                let holds_deleted_messages =
-                    reader.has_pulled && evidence.cause == Some(ForkCause::Deletion);
+                let holds_deleted_messages = reader.has_pulled
+                    && evidence.missed.is_some_and(|fork| fork.cause == ForkCause::Deletion);
                 (holds_deleted_messages || !is_proven).then(|| evidence.sent_back(grounds))
             }
-            // A client that uses the VIP channel commits over a connection without heartbeats.
+            // A client that uses the VIP channel commits over a connection without heartbeats. But so
+            // does a former reader that has just reconnected, before its first pull.
             Verdict::Undecided => {
-                (!is_proven && !self.was_served(&claim, &evidence)).then_some(Doubt::UnknownClient)
+                let is_plausible = self.was_served(&claim, &evidence)
+                    && (!reader.expects_heartbeat || self.last_pull(&claim) == Some(claim.offset));
+                (!is_proven && !is_plausible).then_some(Doubt::UnknownClient)
             }
             Verdict::Believed => None,
         };
@@ -202,12 +212,30 @@ impl OffsetOps {
             || self.fence.lookups.explains(evidence, claim)
     }
 
+    /// The evidence against an unknown reader that cannot be an admitted client: its connection is
+    /// older than the fork, or it is ahead of its consumer group after a restore.
+    fn grounds_without_id(&self, claim: &Claim<'_>, evidence: &Evidence) -> Option<Grounds> {
+        let applies = claim.reader.expects_heartbeat && !evidence.has_admitted_clients;
+        let fork = evidence.missed.filter(|_| applies)?;
+        let is_older = evidence.has_old_connection;
+        let is_ahead = self.last_pull(claim).is_some_and(|next| next < claim.offset);
+
+        match fork.cause {
+            ForkCause::Deletion => is_older.then_some(Grounds::Deletion),
+            ForkCause::Restore => (is_older || is_ahead).then_some(Grounds::Restore),
+        }
+    }
+
     /// Whether admitted members of the consumer group have pulled up to the offset.
     fn was_served(&self, claim: &Claim<'_>, evidence: &Evidence) -> bool {
-        let queue = Queue { topic: claim.topic.clone(), id: claim.queue };
         evidence.is_group_admitted
-            && self.pulled.next(claim.group, &queue).is_some_and(|next| claim.offset <= next)
+            && self.last_pull(claim).is_some_and(|next| claim.offset <= next)
             && !self.fence.lookups.has_undecided(evidence.topic, claim)
+    }
+
+    /// The offset that the consumer group's last pull of the queue has led to.
+    fn last_pull(&self, claim: &Claim<'_>) -> Option<QueueOffset> {
+        self.pulled.next(claim.group, &Queue { topic: claim.topic.clone(), id: claim.queue })
     }
 
     fn report(&self, request: &str, claim: &Claim<'_>, doubt: Doubt) {
