@@ -146,7 +146,10 @@ impl MeteredBroker {
         let mut costs = BTreeMap::new();
         for task in &self.tasks {
             let cost = *task.worst_round.lock().unwrap();
-            costs.insert(task.name.to_owned(), Measured { lists_all: task.lists_all, cost });
+            costs.insert(
+                task.name.to_owned(),
+                Measured { lists_all: task.lists_all, cost, most_steps: cost.steps },
+            );
         }
         costs
     }

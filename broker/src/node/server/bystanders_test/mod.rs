@@ -38,6 +38,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 struct Measured {
     lists_all: bool,
     cost: Cost,
+    /// A listing can leave its work to a task that happens to be doing it.
+    most_steps: u64,
 }
 
 /// By the description of an operation.
@@ -47,7 +49,9 @@ type Costs = BTreeMap<String, Measured>;
 async fn measure_calls(broker: &MeteredBroker, subjects: &[String]) -> Costs {
     let mut costs = Costs::new();
     let mut record = |description: String, lists_all: bool, cost: Cost| {
-        let least = &mut costs.entry(description).or_insert(Measured { lists_all, cost }).cost;
+        let first = Measured { lists_all, cost, most_steps: 0 };
+        let Measured { cost: least, most_steps, .. } = costs.entry(description).or_insert(first);
+        *most_steps = cost.steps.max(*most_steps);
         least.steps = least.steps.min(cost.steps);
         least.longest_hold = least.longest_hold.min(cost.longest_hold);
     };
@@ -84,7 +88,7 @@ async fn measure_calls(broker: &MeteredBroker, subjects: &[String]) -> Costs {
 /// The operations that the tenants make more expensive than their declarations allow.
 fn faults(alone: &Costs, crowded: &Costs) -> Vec<String> {
     let mut faults = Vec::new();
-    for (name, Measured { lists_all, cost }) in crowded {
+    for (name, Measured { lists_all, cost, .. }) in crowded {
         let base = alone[name].cost;
         if !lists_all && has_grown(base.steps, cost.steps) {
             faults.push(format!("{name}: {} steps alone, {} crowded", base.steps, cost.steps));
@@ -99,8 +103,10 @@ fn faults(alone: &Costs, crowded: &Costs) -> Vec<String> {
 /// The calls that are declared as listings and are none, or are quadratic.
 fn wrong_listings(alone: &Costs, crowded: &Costs) -> Vec<String> {
     let mut faults = Vec::new();
-    for (name, Measured { cost, .. }) in crowded.iter().filter(|(_, call)| call.lists_all) {
-        if !has_grown(alone[name].cost.steps, cost.steps) || cost.steps > MAX_LISTING_STEPS {
+    for (name, Measured { cost, most_steps, .. }) in
+        crowded.iter().filter(|(_, call)| call.lists_all)
+    {
+        if !has_grown(alone[name].cost.steps, *most_steps) || cost.steps > MAX_LISTING_STEPS {
             faults.push(format!("{name}: lists all tenants in {} steps", cost.steps));
         }
     }

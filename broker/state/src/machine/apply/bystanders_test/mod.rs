@@ -22,7 +22,9 @@ use super::table::{Command, level_of, tag_named};
 use crate::machine::base::level::{LEVEL, RaiseLevel};
 use crate::machine::catalog::{PutQueues, RemoveDrainedTopic};
 use crate::machine::tier::{Object, ObjectId, ObjectRecord};
-use crate::machine::{EndHistory, Outcome, PutTopic, QueueCounts, RebuildTopic, State};
+use crate::machine::{
+    EndHistory, Outcome, PutTopic, QueueCounts, RebuildTopic, RetireTopic, State,
+};
 use crate::store::{Rocks, RocksConfig, TopicId};
 
 /// Their deletions fill the table of tombstones.
@@ -143,7 +145,9 @@ fn close_and_remove() -> Vec<Vec<Bytes>> {
     };
 
     let remove = Command::RemoveDrainedTopic(RemoveDrainedTopic { topic: topic.clone() });
-    vec![put_queues(1, 1), put_queues(0, 2), remove.encode()]
+    let retire = Command::RetireTopic(RetireTopic { topic: topic.clone() });
+    let closed = [put_queues(1, 1), put_queues(0, 2)];
+    [remove, retire].iter().flat_map(|end| [&closed[..], &[end.encode()]].concat()).collect()
 }
 
 /// Whether work scans the data of [`TENANTS`] bystanders, given its steps without and with them.
