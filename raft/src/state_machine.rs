@@ -93,6 +93,8 @@ pub struct Sends {
     pub last: Timestamp,
     /// The history continues a backup or a standby's copy, and did not begin empty.
     pub is_restored: bool,
+    /// The stamp of the first command after that.
+    pub restored_at: Option<Timestamp>,
 }
 
 /// The applied position of a state machine.

@@ -10,12 +10,15 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use bytes::Bytes;
+use proto::Timestamp;
 use proto::backup as layout;
 use proto::backup_rpc::Manifest;
+use proto::clock::wall_now;
 
 use super::restore::{RestoreError, RestoreStep, RestoreSummary, Source, failed};
 use crate::Config;
 use crate::bootstrap::identity::{self, Identity, LOG_DIR, LOST_FOUND, RESTORE_DIR, SyncStatus};
+use crate::bootstrap::restore_time;
 
 const BACKUP: &str = "backup";
 
@@ -38,6 +41,7 @@ pub fn restore(
 pub struct StagedRestore<'a> {
     pub(super) config: &'a Config,
     is_resumable: bool,
+    began: Timestamp,
 }
 
 impl<'a> StagedRestore<'a> {
@@ -70,7 +74,7 @@ impl<'a> StagedRestore<'a> {
             require_empty(raft)?;
             require_empty(&log)?;
         }
-        let staged = StagedRestore { config, is_resumable: true };
+        let staged = StagedRestore { config, is_resumable: true, began: wall_now() };
         let dir = staged.dir();
         let segments = log.join(RESTORE_DIR).join(BACKUP);
         let link = || {
@@ -168,7 +172,10 @@ impl<'a> StagedRestore<'a> {
             has_log: true,
             synced: SyncStatus::Unconfirmed,
         };
-        identity.store(&self.config.data_dir)?;
+
+        let data_dir = &self.config.data_dir;
+        restore_time::store(data_dir, self.began).map_err(failed("write", data_dir))?;
+        identity.store(data_dir)?;
         Self::discard(&self.config.data_dir).map(|()| restored)
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod mode;
 pub(crate) mod node_id;
+pub(crate) mod restore_time;
 pub(crate) mod restored;
 
 use std::collections::BTreeMap;

@@ -16,6 +16,7 @@ use proto::internal::standby::epoch_of;
 use super::shared::Shared;
 use crate::bootstrap::decision::format_peers;
 use crate::bootstrap::identity::{LOG_DIR, SyncStatus};
+use crate::bootstrap::restore_time;
 use crate::bootstrap::restored::restore_entry;
 use crate::consensus::machine::{Context, Machine, RaftNode};
 use crate::leadership::suspect::SuspectReason;
@@ -138,6 +139,8 @@ pub(crate) async fn open<S: StateMachine>(
 fn restore_standing(shared: &Shared, log: &LogView, applied: &Applied) -> Result<(), Error> {
     let path = shared.config.data_dir.clone();
     supersede::load(shared).map_err(|source| Error::Io { action: "read", path, source })?;
+    shared.reports.known().restored_at = restore_time::load(&shared.config.data_dir);
+
     let regions = &shared.local.regions;
     let vote = log.vote();
     let followed =

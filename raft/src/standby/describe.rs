@@ -58,6 +58,7 @@ pub(super) fn replica(shared: &Shared) -> Replica {
     replica.client_address.clone_from(&local.client_addr);
     replica.set_standing(local.regions.standing());
     replica.is_connected = true;
+    replica.supported_level = shared.config.feature_level;
     replica.is_waiting = local.regions.is_waiting();
     replica.tier_error.clone_from(&shared.reports.known().tier_error);
     let shorter_limits = shared.reports.known().shorter_limits.clone();
@@ -148,7 +149,14 @@ fn activity(shared: &Shared, consensus: &Consensus) -> Option<Activity> {
     let mut activity = Activity::default();
     activity.sends = sends.count;
     activity.last_send_ms = sends.last.0.max(unapplied_until);
+    activity.last_applied_send_ms = Some(sends.last.0);
     activity.is_restored = sends.is_restored;
+    if sends.is_restored {
+        // A replica that has joined later knows only when the first command came.
+        let first_command = sends.restored_at.unwrap_or(running_since);
+        let own_restore = shared.reports.known().restored_at;
+        activity.restored_ms = own_restore.map_or(first_command, |time| time.min(first_command)).0;
+    }
     activity.running_since_ms = running_since.0;
     activity.is_confirmed = is_elected
         && has_applied_all

@@ -127,7 +127,7 @@ impl<'a> Regions<'a> {
         tokio::spawn(resuming).await.map_err(promote::stopped)?
     }
 
-    /// Calls off each failover whose region has stood still while this one served. Runs until
+    /// Calls off each failover over which this region prevails. Runs until
     /// dropped.
     pub async fn keep_serving(self, commands: Vec<Vec<Bytes>>) {
         Box::pin(promote::keep_serving(self.0, &commands)).await;

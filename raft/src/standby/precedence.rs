@@ -1,62 +1,60 @@
-//! Decides which of two histories goes on: that of the later command, unless its region has stood
-//! still since, while the other one served. Both sides apply this rule. See decision 53.
+//! Decides which of two histories goes on: that of the later command, unless that is a promotion
+//! whose region was stopped before it stored a message. Both sides apply this rule. See decision 53.
 
 use std::time::Duration;
 
 use proto::Timestamp;
-use proto::clock::millis;
-use proto::standby_rpc::{Activity, View};
+use proto::standby_rpc::View;
 use tokio::time::Instant;
 
-use super::lineage::{HistoryId, outranks};
+use super::lineage::outranks;
 
-/// A region that has no leader for longer than this has stood still.
+/// A region that has no leader for longer than this counts as stopped.
 const MAX_ELECTION_TIME: Duration = Duration::from_secs(10);
-/// A promoted region that has stored no message after this time has stood still.
-const MAX_UNUSED_TIME: Duration = Duration::from_mins(10);
 
 /// Whether `higher` outranks `lower`, and the history of `lower` goes on all the same.
 pub(super) fn prevails(lower: &View, higher: &View) -> bool {
-    let Some(lower_activity) = &lower.activity else { return false };
-    let Some(higher_activity) = &higher.activity else { return false };
-    let lower_time = HistoryId::of(lower).time_ms;
-    let higher_time = HistoryId::of(higher).time_ms;
+    let Some(lower_time) = command_time(lower) else { return false };
+    let Some(higher_time) = command_time(higher) else { return false };
 
-    // A promotion from below feature level 10 has no time, and a group that formed empty at the
-    // old addresses has none of the data.
-    let is_comparable = if lower.group_id == higher.group_id {
-        higher_time != 0
-    } else {
-        lower_activity.is_restored || higher.promotion.is_none() && !lower.standbys.is_empty()
-    };
-    if !is_comparable || !outranks(higher, lower) {
+    // A group that formed empty at the old addresses has none of the data.
+    let has_data = lower.group_id == higher.group_id
+        || lower.activity.is_some_and(|activity| activity.is_restored);
+    if !has_data || !outranks(higher, lower) {
         return false;
     }
 
-    if lower_time > higher_time && higher_time != 0 {
-        !gives_way(lower_activity, lower_time, higher_activity)
-    } else {
-        gives_way(higher_activity, higher_time, lower_activity)
-    }
+    if lower_time > higher_time { !gives_way(lower, higher) } else { gives_way(higher, lower) }
 }
 
-/// Whether a history that was promoted at `time_ms` gives way to an `earlier` one.
-fn gives_way(promoted: &Activity, time_ms: u64, earlier: &Activity) -> bool {
-    if earlier.last_send_ms <= time_ms {
+/// The time of the promotion, resumption or restore that began a history, or 0 if none did. `None`
+/// if that is unknown, as below feature level 10.
+fn command_time(view: &View) -> Option<u64> {
+    let activity = view.activity?;
+    let time_ms = match &view.promotion {
+        Some(promotion) => promotion.time_ms,
+        None if activity.is_restored => activity.restored_ms,
+        None => return Some(0),
+    };
+    (time_ms > 0).then_some(time_ms)
+}
+
+/// Whether the history of the `later` command gives way to the `earlier` one.
+fn gives_way(later: &View, earlier: &View) -> bool {
+    let (Some(promotion), Some(activity)) = (&later.promotion, later.activity) else {
         return false;
-    }
+    };
 
-    if promoted.running_since_ms <= time_ms {
-        let is_unused = promoted.last_send_ms < time_ms;
-        return is_unused && earlier.last_send_ms > time_ms + millis(MAX_UNUSED_TIME);
-    }
+    // A resumption removes no voters. Unapplied entries need not be messages: the leader that
+    // applies them reports again.
+    let is_failover = !promotion.removed_node_ids.is_empty();
+    let was_stopped = activity.running_since_ms > promotion.time_ms;
+    let last_send_ms = activity.last_applied_send_ms.unwrap_or(activity.last_send_ms);
+    let has_served = last_send_ms >= promotion.time_ms;
+    let other_has_served =
+        earlier.activity.is_some_and(|activity| activity.last_send_ms > promotion.time_ms);
 
-    let serves = |activity: &Activity| activity.last_send_ms > activity.running_since_ms;
-    if serves(promoted) {
-        serves(earlier) && earlier.sends > promoted.sends
-    } else {
-        earlier.last_send_ms > promoted.last_send_ms
-    }
+    is_failover && was_stopped && !has_served && other_has_served
 }
 
 /// The time since which this node's region has run without a standstill.
@@ -108,33 +106,63 @@ impl Uptime {
 
 #[cfg(test)]
 mod tests {
+    use proto::internal::standby::first_term;
+    use proto::standby_rpc::{Activity, Promotion};
+
     use super::*;
 
     const PROMOTED_AT: u64 = 100;
 
-    fn activity(running_since_ms: u64, last_send_ms: u64, sends: u64) -> Activity {
+    fn original(running_since_ms: u64, last_send_ms: u64) -> View {
         let mut activity = Activity::default();
         activity.running_since_ms = running_since_ms;
         activity.last_send_ms = last_send_ms;
-        activity.sends = sends;
-        activity
+
+        let mut view = View::default();
+        view.activity = Some(activity);
+        view
+    }
+
+    fn promoted(running_since_ms: u64, last_send_ms: u64) -> View {
+        let mut promotion = Promotion::default();
+        promotion.term = first_term(1);
+        promotion.time_ms = PROMOTED_AT;
+        promotion.removed_node_ids = vec![1];
+
+        let mut view = original(running_since_ms, last_send_ms);
+        view.term = promotion.term;
+        view.promotion = Some(promotion);
+        view
+    }
+
+    fn resumed(running_since_ms: u64, last_send_ms: u64) -> View {
+        let mut view = promoted(running_since_ms, last_send_ms);
+        view.promotion.as_mut().unwrap().removed_node_ids.clear();
+        view
+    }
+
+    fn restored(restored_ms: u64) -> View {
+        let mut view = original(restored_ms, 50);
+        view.group_id = "restored".into();
+        let activity = view.activity.as_mut().unwrap();
+        activity.is_restored = true;
+        activity.restored_ms = restored_ms;
+        view
     }
 
     #[test]
-    fn a_promoted_region_gives_way_only_if_it_stood_still_while_the_other_served() {
+    fn the_later_command_goes_on_unless_it_is_an_unused_failover() {
         let cases = [
-            ("the old region was down", activity(500, 90, 20), activity(600, 95, 25), false),
-            ("it was cut off", activity(100, 90, 20), activity(0, 900, 220), false),
-            ("no client has moved", activity(100, 90, 20), activity(0, 900_000, 220), true),
-            ("the promoted one is quiet", activity(100, 110, 21), activity(0, 900_000, 220), false),
-            ("it was stopped", activity(500, 150, 900), activity(0, 400, 220), true),
-            ("it was stopped last", activity(500, 450, 30), activity(0, 400, 220), false),
-            ("a stray client found it", activity(500, 510, 21), activity(0, 400, 220), true),
-            ("a stray client stayed", activity(500, 510, 900), activity(0, 520, 25), false),
-            ("the old region starts again", activity(500, 510, 30), activity(600, 400, 220), false),
+            ("it has served, and was restarted", original(600, 700), promoted(500, 150), false),
+            ("it runs, and no client has moved", original(0, 900_000), promoted(100, 90), false),
+            ("it was stopped unused", original(0, 400), promoted(500, 90), true),
+            ("neither has served", original(600, 95), promoted(500, 90), false),
+            ("a resumed region was stopped", original(0, 400), resumed(500, 90), false),
+            ("a later restore", restored(200), promoted(100, 900), true),
+            ("an earlier restore", restored(80), promoted(100, 90), false),
         ];
-        for (case, promoted, earlier, expected) in cases {
-            assert_eq!(gives_way(&promoted, PROMOTED_AT, &earlier), expected, "{case}");
+        for (case, lower, higher, expected) in cases {
+            assert_eq!(prevails(&lower, &higher), expected, "{case}");
         }
     }
 }

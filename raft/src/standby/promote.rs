@@ -134,7 +134,9 @@ pub(super) async fn keep_serving(shared: &Shared, commands: &[Vec<Bytes>]) {
             continue;
         }
 
-        tracing::warn!("calling off a failover: its region has stood still while this one served");
+        tracing::warn!(
+            "calling off a failover: this region was resumed or restored later, or the promoted one was stopped unused"
+        );
         let request = PromoteRequest::default();
         if let Err(status) = promote(shared.clone(), Goal::Resume, request, commands.to_vec()).await
         {

@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use proto::{
+    Timestamp,
     internal::Unpoisoned,
     standby_rpc::{Replica, View},
 };
@@ -46,6 +47,7 @@ pub(crate) struct Known {
     /// The view of the leader of a higher history, over which this node's history prevails.
     pub(crate) challenger: Option<Heard<View>>,
     pub(crate) uptime: Uptime,
+    pub(crate) restored_at: Option<Timestamp>,
     /// The leader's address for classic clients, and this node's.
     pub(crate) leader_remoting_address: String,
     pub(crate) remoting_address: String,

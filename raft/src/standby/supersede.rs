@@ -201,8 +201,8 @@ pub(super) fn update_waiting(shared: &Shared) {
     if let Some((address, _)) = prevailing.filter(|_| !regions.is_waiting()) {
         tracing::warn!(
             %address,
-            "the other region has served while this one stood still, so this one does not take \
-             over (docs/operations/standby-conflicts.md)"
+            "the other region was resumed or restored later, or this one was stopped unused, so this \
+             one does not take over (docs/operations/standby-conflicts.md)"
         );
     }
     regions.set_waiting(prevailing.is_some());

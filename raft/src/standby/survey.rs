@@ -209,8 +209,8 @@ impl Survey {
         let regions = &shared.local.regions;
         if regions.is_waiting() {
             return Err(Status::aborted(
-                "the other region has served while this one stood still. Use --force to give up \
-                 those messages, or run resumeRegion in the other region",
+                "the other region goes on, and this one waits. Use --force to give up that \
+                 region's messages, or run resumeRegion in the other region",
             ));
         }
 

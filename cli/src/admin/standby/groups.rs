@@ -24,7 +24,7 @@ use crate::failure::Failure;
 use crate::output::Report;
 
 /// For connecting to a replica and reading its status. One that is down must not delay a failover.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 /// Of a failover or a switch, each of which waits for an election.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(45);
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);

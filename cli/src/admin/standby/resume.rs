@@ -16,7 +16,7 @@ use crate::output::Report;
 pub(crate) struct Resume {
     #[command(flatten)]
     selection: Selection,
-    /// Proceeds although the other region has a leader, or has served while this one stood still.
+    /// Proceeds although the other region has a leader, or is to go on by the rule for two active regions.
     #[arg(long)]
     force: bool,
     /// Makes the checks, and changes nothing.

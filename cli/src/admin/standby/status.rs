@@ -66,7 +66,7 @@ fn unfinished(group: &Group, replica: &Replica) -> Option<String> {
     }
 
     let problem = if replica.status.replica.as_ref()?.is_waiting {
-        "waits, because the other region has served while it stood still; run resumeRegion there, \
+        "waits, because the other region goes on; run resumeRegion there, \
          or promoteStandby --force here"
     } else {
         "is in an unfinished failover; use resumeRegion"

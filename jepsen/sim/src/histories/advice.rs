@@ -69,6 +69,14 @@ impl Cluster {
         Ok(ending == Ending::Serves)
     }
 
+    /// Promotes a region that has no clients. Returns false if the command is refused.
+    pub(super) fn promote_unused(&mut self, region: Region) -> Checked<bool> {
+        self.isolate(None);
+        self.ledger.set_idle(Some(region));
+        self.wait(2 * STEADY_AFTER)?;
+        Ok(self.issue_after_dry_run(Command::new(Verb::Promote, region))?.is_ok())
+    }
+
     /// Makes any region serve. Returns false if neither has enough replicas with data.
     pub(super) fn restore_service(&mut self) -> Checked<bool> {
         let first = self.pick(&Region::BOTH);

@@ -121,7 +121,7 @@ impl StateMachine for Applier {
     fn sends(&self) -> Option<Sends> {
         let writes = &self.machine.data().state.writes;
         let last = Timestamp(writes.last().map_or(0, |write| write.stamp));
-        Some(Sends { count: writes.len() as u64, last, is_restored: false })
+        Some(Sends { count: writes.len() as u64, last, ..Sends::default() })
     }
 
     fn floor(&self) -> LogOffset {

@@ -213,20 +213,28 @@ impl Cluster {
 
     /// Cuts the link between two healthy regions, and promotes the standby. Returns its region.
     fn divide(&mut self) -> Checked<Option<Region>> {
+        let Some(promoted) = self.cut_off_standby()? else { return Ok(None) };
+        Ok(self.insist(Command::new(Verb::Promote, promoted))?.then_some(promoted))
+    }
+
+    fn cut_off_standby(&mut self) -> Checked<Option<Region>> {
         self.away = None;
         let Some(leader) = self.repair()? else { return Ok(None) };
-        let promoted = leader.region.other();
 
         self.set_cut(true);
         if self.random.random_ratio(1, 3) {
             self.remove_standbys(&leader)?;
         }
-        Ok(self.insist(Command::new(Verb::Promote, promoted))?.then_some(promoted))
+        Ok(Some(leader.region.other()))
     }
 
-    /// A promoted region that stood still must not take over from one that went on serving.
+    /// A promoted region that was stopped unused must not take over from one that went on serving.
     fn abandon_failover(&mut self) -> Checked {
-        let Some(promoted) = self.divide()? else { return Ok(()) };
+        let Some(promoted) = self.cut_off_standby()? else { return Ok(()) };
+        if !self.promote_unused(promoted)? {
+            return Ok(());
+        }
+
         self.pause(0..2000)?;
         self.stop_region(promoted);
         if self.random.random() {
@@ -247,7 +255,8 @@ impl Cluster {
         }
         self.expect_winner(promoted.other())?;
         if self.ledger.has_acknowledged_since(promoted, started_at) {
-            return self.violated("a promoted region that stood still has acknowledged a write");
+            return self
+                .violated("a promoted region that was stopped unused has acknowledged a write");
         }
 
         self.journal.count("abandoned failovers");
@@ -263,6 +272,12 @@ impl Cluster {
         }
 
         self.pause(0..3000)?;
+        if self.random.random() {
+            self.stop_region(latest);
+            self.pause(0..15_000)?;
+            self.start_region(latest);
+        }
+
         self.set_cut(false);
         self.expect_winner(latest)
     }

@@ -78,18 +78,32 @@ async fn a_region_that_has_removed_its_promoted_standby_is_superseded_all_the_sa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promoted_standby_that_stood_still_does_not_take_over() {
+async fn a_promoted_region_that_has_served_keeps_its_place_after_a_restart() {
+    let regions = promoted(1).await;
+    let first = regions.at_first();
+    let second = regions.at_second();
+    assert_eq!(regions.producer(second).send(30, 1).await, 30);
+    go_back(&regions).await;
+    assert_eq!(regions.producer(first).send(200, 4).await, 200);
+
+    regions.second[0].nodes[0].start();
+    regions.until_superseded(first, 1).await;
+    until_ready(&regions.second[0].nodes[0]).await;
+    assert_eq!(regions.stored(second).await.len(), 50);
+    assert_eq!(export(&regions, first).await.len(), 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promoted_standby_that_was_stopped_unused_does_not_take_over() {
     let regions = promoted(3).await;
     let first = regions.at_first();
     let second = regions.at_second();
-    assert_eq!(regions.producer(second).send(3, 1).await, 3);
     go_back(&regions).await;
     assert_eq!(regions.producer(first).send(200, 4).await, 200);
 
     regions.second[0].nodes[0].start();
     regions.until_superseded(second, 1).await;
     assert_eq!(regions.stored(first).await.len(), 220);
-    assert_eq!(export(&regions, second).await.len(), 3);
 
     regions.expect(second, "rejoinStandby --yes", 0, "copies the data anew").await;
     regions.until_nothing_is_missing(second).await;
@@ -185,4 +199,45 @@ async fn a_new_machine_with_the_promoted_standbys_settings_is_no_standby() {
     regions.expect(second, "addLearner -b broker-a -i 3", 0, "").await;
     until_ready(&node).await;
     assert!(regions.json(second, "standbyStatus").await["brokers"][0]["standbys"][0].is_null());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_cannot_follow_the_promoted_release_keeps_its_data() {
+    let cluster = Cluster::of(1).set("fault.level", "10").start().await;
+    cluster.topic(TOPIC, 2).await;
+    let regions = Regions::lay_out(cluster, 1, &[]).await;
+    regions.start_second().await;
+    let first = regions.at_first();
+
+    regions.kill_first();
+    regions.expect(regions.at_second(), "promoteStandby --yes --force", 0, "is promoted").await;
+    eventually("the feature level rises", CATCH_UP, async || {
+        let level = regions.second[0].nodes[0].metric("raftmq_feature_level").await.ok();
+        if level > Some(10.0) { Ok(()) } else { Err(format!("{level:?}")) }
+    })
+    .await;
+
+    regions.first.heal();
+    regions.until_superseded(first, 1).await;
+    regions.expect(first, "rejoinStandby --yes --force", 1, "supports only 10").await;
+    regions.until_superseded(first, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_counts_from_its_command_and_not_from_its_first_start() {
+    let regions = Regions::start(Cluster::of(1), 1, &[]).await;
+    let second = regions.at_second();
+    let restored = &regions.first.nodes[0];
+    let backup = regions.first.scratch.path().join("backup");
+    take_backup(&regions.first, &backup).await;
+
+    regions.kill_first();
+    restored.wipe();
+    assert_eq!(restore(&regions.first, restored, &backup).await.0, 0);
+    regions.expect(second, "promoteStandby --yes --force", 0, "is promoted").await;
+    assert_eq!(regions.producer(second).send(9, 1).await, 9);
+
+    regions.first.heal();
+    regions.until_superseded(regions.at_first(), 1).await;
+    assert_eq!(regions.stored(second).await.len(), 9);
 }

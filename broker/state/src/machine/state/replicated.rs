@@ -152,8 +152,12 @@ impl State {
     /// The messages that producers have sent since the group reached the level that counts them.
     pub(crate) fn total_sends(&self) -> Option<Sends> {
         let SendTotal { count, last } = self.core.send_total;
-        let is_restored = self.queues.history().is_some();
-        (self.core.level >= level::SEND_TOTAL).then_some(Sends { count, last, is_restored })
+        let history = self.queues.history();
+        let is_restored = history.is_some();
+        let restored_at = history.and_then(|history| history.began);
+
+        let sends = Sends { count, last, is_restored, restored_at };
+        (self.core.level >= level::SEND_TOTAL).then_some(sends)
     }
 
     /// The log's segment size in bytes.
