@@ -10,6 +10,11 @@ pub(crate) mod journal;
 mod runtime_files;
 mod start;
 
+use std::io;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+
 use sd_notify::NotifyState;
 use tracing::debug;
 
@@ -32,9 +37,19 @@ fn notify(status: &str, others: &[NotifyState<'_>]) {
     let line = one_line(status);
     let states = [&[NotifyState::Status(&line)], others].concat();
 
-    if let Err(error) = sd_notify::notify(&states) {
+    if let Err(error) = send(&states) {
         debug!(error = %ErrorChain(&error), "failed to notify systemd");
     }
+}
+
+/// The library takes the name of an abstract socket, `@name`, for a path.
+fn send(states: &[NotifyState<'_>]) -> io::Result<()> {
+    let socket = std::env::var_os("NOTIFY_SOCKET").unwrap_or_default();
+    let Some(name) = socket.as_bytes().strip_prefix(b"@") else { return sd_notify::notify(states) };
+
+    let lines: Vec<_> = states.iter().map(ToString::to_string).collect();
+    let address = SocketAddr::from_abstract_name(name)?;
+    UnixDatagram::unbound()?.send_to_addr(lines.join("\n").as_bytes(), &address).map(drop)
 }
 
 /// A line break would begin another assignment of the notification.

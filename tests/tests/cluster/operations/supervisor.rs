@@ -1,7 +1,9 @@
 //! Exit statuses and journal priorities. `make test-machines` tests the units under systemd itself.
 
 use std::fs::{self, File};
+use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
 
 use tests::binaries::program;
@@ -63,4 +65,21 @@ fn only_the_journal_gets_priorities() {
     }
     assert_contains(&plain, &["\nError: listen on"]);
     assert!(!plain.lines().any(|line| line.starts_with('<')), "{plain}");
+}
+
+#[test]
+fn an_abstract_socket_gets_notifications() {
+    let scratch = Scratch::new();
+    let name = scratch.path().display().to_string();
+    let address = SocketAddr::from_abstract_name(&name).expect("a name");
+    let socket = UnixDatagram::bind_addr(&address).expect("a socket");
+    socket.set_nonblocking(true).expect("a socket");
+
+    let mut server = Command::new(program("namesrv"));
+    server.arg("--listen=192.0.2.1:1").env("NOTIFY_SOCKET", format!("@{name}"));
+    assert!(!server.output().expect("it runs").status.success());
+
+    let mut message = [0; 1024];
+    socket.recv(&mut message).expect("a notification");
+    assert!(message.starts_with(b"STATUS="));
 }
