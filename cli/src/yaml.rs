@@ -1,7 +1,7 @@
 //! YAML files, which may hold secret keys. Scalars stay as written, so `secretKey: 0012` is no number,
 //! and errors name a line without quoting it.
 
-use std::{collections::HashMap, path::Path, rc::Rc};
+use std::{collections::HashMap, fs::File, io::Read, path::Path, rc::Rc};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use yaml_rust2::{
@@ -15,6 +15,9 @@ const MAX_DEPTH: usize = 16;
 /// and so does every reader of the file.
 const MAX_ALIASED_VALUES: usize = 1_000_000;
 const MAX_ALIASED_BYTES: usize = 64 << 20;
+/// The text and the values of one file. In memory, a value takes many times its text.
+const MAX_FILE_BYTES: usize = 24 << 20;
+const MAX_VALUES: usize = 2_000_000;
 
 /// Clones share their contents.
 #[derive(Clone)]
@@ -70,7 +73,19 @@ enum Value {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Node> {
-    parse(&crate::text_file::read(path)?)
+    parse(&read_text(File::open(path)?)?)
+}
+
+/// Reads a file, up to the limit of its size.
+pub(crate) fn read_text(source: impl Read) -> Result<String> {
+    let mut bytes = Vec::new();
+    source.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    ensure!(
+        bytes.len() <= MAX_FILE_BYTES,
+        "it is too large; the limit is {} MiB in a file",
+        MAX_FILE_BYTES >> 20
+    );
+    Ok(crate::text_file::decode(&bytes))
 }
 
 pub(crate) fn parse(text: &str) -> Result<Node> {
@@ -85,12 +100,15 @@ pub(crate) fn parse(text: &str) -> Result<Node> {
 pub(crate) fn documents(text: &str) -> Result<Vec<Node>> {
     // The parser takes a NUL for the end of the text.
     ensure!(!text.contains('\0'), "the file has a NUL byte; save it as UTF-8");
+    // The scanner can hold everything between two brackets before it yields the first value.
+    ensure!(text.matches(',').count() < MAX_VALUES, too_many_values());
     // Files that were joined have a byte-order mark at the start of each.
     let text = text.replace("\n\u{feff}", "\n");
     let text = text.trim_start_matches('\u{feff}');
 
     let parser = Parser::new_from_str(text);
-    let mut loader = Loader { parser, anchors: HashMap::new(), aliased: Size::default() };
+    let mut loader =
+        Loader { parser, anchors: HashMap::new(), aliased: Size::default(), values: 0 };
     let mut documents = Vec::new();
     loop {
         match loader.event()? {
@@ -108,6 +126,11 @@ struct Loader<'a> {
     anchors: HashMap<usize, Node>,
     /// The sum over all aliases so far.
     aliased: Size,
+    values: usize,
+}
+
+fn too_many_values() -> anyhow::Error {
+    anyhow!("too many values; the limit is {MAX_VALUES} in a file")
 }
 
 fn too_deep(line: usize) -> anyhow::Error {
@@ -134,6 +157,8 @@ impl Loader<'_> {
     fn node(&mut self, depth: usize) -> Result<Option<Node>> {
         let (event, line) = self.event()?;
         ensure!(depth < MAX_DEPTH, too_deep(line));
+        self.values += 1;
+        ensure!(self.values <= MAX_VALUES, too_many_values());
 
         let (value, anchor) = match event {
             Event::Alias(anchor) => return self.alias(anchor, line, depth).map(Some),

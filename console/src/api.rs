@@ -243,6 +243,11 @@ impl Api {
         (response, if problem.is_some() { Coverage::Partial } else { Coverage::Complete })
     }
 
+    /// Like [`Self::read_optional`], for a listing that needs no permission.
+    pub(crate) async fn read_quietly<R: Rpc>(&self, message: R) -> R::Response {
+        self.partial(message, R::TIMEOUT).await.0
+    }
+
     /// Like [`Self::read`].
     pub(crate) async fn stats(&self, request: ListStatsRequest) -> ListStatsResponse {
         let (response, problem) = self.partial_stats(request, READ_TIMEOUT).await;

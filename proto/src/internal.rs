@@ -52,13 +52,17 @@ pub mod spec {
 /// Message traces.
 pub mod trace {
     pub use crate::trace::{
-        LEVEL, TOPIC, is_traced,
+        LEVEL, TOOL_CLIENT_PREFIX, TOPIC, is_traced,
         records::{
-            gap_key, has_records, index_keys, message_key, offset_keys, push_record, read_records,
+            gap_key, has_records, id_key, index_keys, message_key, offset_keys, push_record,
+            read_records,
         },
         rocketmq::{is_consume_step, push_rocketmq_line, read_client_events},
         summary::Summary,
-        timeline::{gap_event, has_history, has_several_messages, merge, position},
+        timeline::{
+            Passage, consumer_of, gap_event, has_history, has_several_messages, is_failure, merge,
+            passage, position,
+        },
         trace_topic,
     };
 }

@@ -20,7 +20,7 @@ use proto::{
 use super::{
     HALF_WIDTH, clients,
     handovers::{GroupQueue, Handovers},
-    message, obstacles,
+    leftovers, message, obstacles,
     quotas::Quotas,
     stats::{self, DEAD_LETTER_PREFIX, GroupTotals},
     stuck::{self, lag},
@@ -47,10 +47,11 @@ fn settings(config: &GroupConfig) -> Value {
 
 pub(crate) async fn list(ctx: RequestContext) -> Response {
     let api = &ctx.api;
-    let (listed, connected, measured) = join!(
+    let (listed, connected, measured, leftovers) = join!(
         api.read(ListGroupsRequest {}),
         api.read(ListConnectionsRequest {}),
         api.stats(stats::of_groups()),
+        leftovers::read(api, LimitedKind::Group),
     );
     let mut groups = listed.groups;
     let matches = ctx.search();
@@ -77,7 +78,7 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
             ..context! { ..settings(config), ..totals }
         }
     });
-    ctx.render("groups.html", context! { groups })
+    ctx.render("groups.html", context! { groups, leftovers })
 }
 
 pub(crate) async fn show(mut ctx: RequestContext) -> Response {

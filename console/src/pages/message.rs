@@ -13,7 +13,7 @@ use proto::{
     },
 };
 
-use super::{deduplication, stats::DEAD_LETTER_PREFIX, timeline, tracks};
+use super::{stats::DEAD_LETTER_PREFIX, timeline::Timeline, topic_settings, tracks};
 use crate::{
     api::{Api, Problem},
     http::RequestContext,
@@ -135,22 +135,25 @@ async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
     let params = &ctx.params;
     let (topic, stored) = requested(ctx).await?;
 
-    let (browsed, deduplication, _) = join!(
+    let (browsed, settings, _) = join!(
         browsed_at(&ctx.api, &topic, &stored.broker_name, stored.queue_id, stored.offset),
-        deduplication::read(&ctx.api, &topic),
+        topic_settings::read(&ctx.api, &topic),
         ctx.api.check_operator_secret(),
     );
     let group = topic.strip_prefix(DEAD_LETTER_PREFIX);
     // Only a dead letter's page needs these details, which a leader of release 0.1.0 refuses.
     let browsed = if group.is_some() { ctx.or_report(browsed) } else { browsed.ok().flatten() };
-    let tracks = tracks::table(ctx, &topic, &stored, browsed.as_ref().and_then(recipient)).await;
 
     let message = stored.message.clone().unwrap_or_default();
     let system = message.system_properties.clone().unwrap_or_default();
     let timeline = match traced_topic(&topic, browsed.as_ref()) {
-        Some(traced) => Some(timeline::read(ctx, traced, &system.message_id, "").await),
+        Some(traced) => Some(Timeline::read(&ctx.api, traced, &system.message_id, "").await),
         None => None,
     };
+    let recipient = browsed.as_ref().and_then(recipient);
+    let tracks = tracks::table(ctx, &topic, &stored, recipient, timeline.as_ref()).await;
+    let timeline = timeline.map(|timeline| timeline.into_value(ctx));
+
     let properties: BTreeMap<_, _> = message.user_properties.iter().collect();
     let properties = properties.into_iter().map(|(name, value)| context! { name, value });
     let shown = match &browsed {
@@ -160,7 +163,7 @@ async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
     Ok(context! {
         message => shown,
         may_be_copy => browsed.is_none(),
-        deduplication,
+        deduplication => settings.deduplication,
         group,
         is_ordinary => !proto::queues::is_internal(&params.required("topic")?),
         kind => system.message_type().as_str_name(),

@@ -11,7 +11,7 @@ use proto::{
     },
 };
 
-use super::{deduplication, message, stats::DEAD_LETTER_PREFIX, timeline};
+use super::{message, stats::DEAD_LETTER_PREFIX, timeline::Timeline, topic_settings};
 use crate::{
     api::Problem,
     http::{PAGE_ROWS, Params, RequestContext},
@@ -32,9 +32,12 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
         ctx.api.check_operator_secret().await;
     }
 
-    let (found, deduplication) = join!(search(&ctx, topic), deduplication::read(&ctx.api, topic));
+    let (found, settings) = join!(search(&ctx, topic), topic_settings::read(&ctx.api, topic));
     let found = ctx.or_report(found);
-    ctx.render("search.html", context! { is_search, found, group, deduplication })
+    ctx.render(
+        "search.html",
+        context! { is_search, found, group, deduplication => settings.deduplication },
+    )
 }
 
 async fn search(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
@@ -138,7 +141,7 @@ async fn look_up(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
 
     // A message that is not stored has no page, but may have a trace.
     let timeline = if found.messages.is_empty() {
-        Some(timeline::read(ctx, topic, &wanted.message_id, &wanted.key).await)
+        Some(Timeline::read(&ctx.api, topic, &wanted.message_id, &wanted.key).await.into_value(ctx))
     } else {
         None
     };

@@ -3,35 +3,60 @@
 use minijinja::{Value, context};
 use proto::{
     acl::Actions,
-    admin::{QueryTracesRequest, TraceEvent},
-    internal::trace,
+    admin::{QueryTracesRequest, QueryTracesResponse, TraceEvent},
+    internal::trace::{self, Passage},
     users::Permission,
 };
 
-use crate::{api::Coverage, http::RequestContext};
+use crate::{
+    api::{Api, Coverage},
+    http::RequestContext,
+};
 
-/// The timeline of the messages with this id, or else with this key.
-pub(super) async fn read(ctx: &RequestContext, topic: &str, id: &str, key: &str) -> Value {
-    let mut request = QueryTracesRequest::default();
-    topic.clone_into(&mut request.topic);
-    id.clone_into(&mut request.message_id);
-    key.clone_into(&mut request.key);
+pub(super) struct Timeline {
+    topic: String,
+    coverage: Coverage,
+    found: QueryTracesResponse,
+}
 
-    let permission = Permission::topic(topic, Actions::GET);
-    let (timeline, coverage) = ctx.api.read_optional(&permission, request).await;
-    if coverage != Coverage::Complete {
-        return context! { coverage => coverage.name() };
+impl Timeline {
+    /// Of the messages with this id, or else with this key.
+    pub(super) async fn read(api: &Api, topic: &str, id: &str, key: &str) -> Self {
+        let mut request = QueryTracesRequest::default();
+        topic.clone_into(&mut request.topic);
+        id.clone_into(&mut request.message_id);
+        key.clone_into(&mut request.key);
+
+        let permission = Permission::topic(topic, Actions::GET);
+        let (found, coverage) = api.read_optional(&permission, request).await;
+        Self { topic: topic.to_owned(), coverage, found }
     }
 
-    let has_history = trace::has_history(&timeline);
-    let names_message = trace::has_several_messages(&timeline);
-    context! {
-        topic,
-        coverage => coverage.name(),
-        has_history,
-        is_traced => timeline.is_traced,
-        may_have_gaps => timeline.may_have_gaps,
-        events => ctx.table("timeline", timeline.events, |event| row(event, names_message)),
+    /// How a consumer group has passed the message in `topic`, if that is known.
+    pub(super) fn passage(&self, topic: &str, group: &str) -> Option<Passage> {
+        trace::passage(&self.found, group).filter(|_| self.topic == topic)
+    }
+
+    pub(super) fn into_value(self, ctx: &RequestContext) -> Value {
+        let Self { topic, coverage, found } = self;
+        if coverage != Coverage::Complete {
+            return context! { coverage => coverage.name() };
+        }
+
+        let has_history = trace::has_history(&found);
+        let names_message = trace::has_several_messages(&found);
+
+        // The sort is stable, so the events of each consumer group stay in the order of their times.
+        let mut events = found.events;
+        events.sort_by(|a, b| trace::consumer_of(a).cmp(trace::consumer_of(b)));
+        context! {
+            topic,
+            coverage => coverage.name(),
+            has_history,
+            is_traced => found.is_traced,
+            may_have_gaps => found.may_have_gaps,
+            events => ctx.table("timeline", events, |event| row(event, names_message)),
+        }
     }
 }
 
@@ -40,7 +65,8 @@ fn row(event: &TraceEvent, names_message: bool) -> Value {
         time => event.time_ms,
         kind => event.kind().as_str_name(),
         id => names_message.then_some(&event.message_id),
-        group => &event.group,
+        is_failure => trace::is_failure(event),
+        group => trace::consumer_of(event),
         client => &event.client_id,
         address => &event.address,
         attempt => event.attempt,

@@ -13,7 +13,9 @@ use proto::{
     v2::Permission,
 };
 
-use super::{FULL_WIDTH, clients, deduplication, handovers::Handovers, quotas::Quotas, stats};
+use super::{
+    FULL_WIDTH, clients, handovers::Handovers, leftovers, quotas::Quotas, stats, topic_settings,
+};
 use crate::{
     http::RequestContext,
     view::{
@@ -49,7 +51,11 @@ fn row(topic: &TopicInfo, totals: Option<&Value>) -> Value {
 pub(crate) async fn list(ctx: RequestContext) -> Response {
     let mut request = ListStatsRequest::default();
     request.with_topics = true;
-    let (listed, measured) = join!(ctx.api.read(ListTopicsRequest {}), ctx.api.stats(request));
+    let (listed, measured, leftovers) = join!(
+        ctx.api.read(ListTopicsRequest {}),
+        ctx.api.stats(request),
+        leftovers::read(&ctx.api, LimitedKind::Topic),
+    );
     let totals = stats::by_topic(&measured.topics);
     let mut topics = listed.topics;
     let matches = ctx.search();
@@ -58,7 +64,7 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     topics.sort_by_key(|topic| name(topic).starts_with('%'));
     let topics = ctx.table("page", topics, |topic| row(topic, totals.get(name(topic))));
     let has_tier = measured.topics.iter().any(|topic| topic.tier.is_some());
-    ctx.render("topics.html", context! { topics, has_tier })
+    ctx.render("topics.html", context! { topics, has_tier, leftovers })
 }
 
 pub(crate) async fn show(ctx: RequestContext) -> Response {
@@ -71,11 +77,11 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     request.topic = name.clone();
     request.with_topics = true;
     request.with_history = true;
-    let (described, connected, measured, deduplication, handovers, quotas) = join!(
+    let (described, connected, measured, settings, handovers, quotas) = join!(
         api.read(DescribeTopicRequest { topic: name.clone() }),
         api.read(ListConnectionsRequest {}),
         api.stats(request),
-        deduplication::read(api, &name),
+        topic_settings::read(api, &name),
         Handovers::of_topic(api, &name),
         Quotas::read(api),
     );
@@ -95,7 +101,8 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     let page = context! {
         name => &name,
         topic => row(topic, stats::by_topic(&measured.topics).get(&*name)),
-        deduplication,
+        deduplication => settings.deduplication,
+        is_traced => settings.is_traced,
         handovers => handovers.to_value(),
         quota => quotas.summary(LimitedKind::Topic, &name),
         traffic => chart(FULL_WIDTH, &measured.history, &[PRODUCED]),

@@ -6,11 +6,13 @@ use proto::admin::{
     LimitedKind, MessageTrack, RetryTrack, StoredMessage, TrackMessageRequest, TrackRetriesRequest,
     message_track::State, retry_track,
 };
+use proto::internal::trace::Passage;
 
 use super::{
     handovers::{GroupQueue, Handovers},
     quotas::Quotas,
     stats::DEAD_LETTER_PREFIX,
+    timeline::Timeline,
 };
 use crate::{http::RequestContext, locale::msgid};
 
@@ -20,6 +22,7 @@ pub(super) async fn table(
     topic: &str,
     stored: &StoredMessage,
     recipient: Option<&str>,
+    timeline: Option<&Timeline>,
 ) -> Value {
     let api = &ctx.api;
     let request = TrackMessageRequest {
@@ -53,18 +56,19 @@ pub(super) async fn table(
         context! {
             is_held => handovers.holds(&queue),
             quota => quotas.limits(LimitedKind::Group, group),
-            ..row(track)
+            ..row(track, timeline.and_then(|timeline| timeline.passage(topic, group)))
         }
     })
 }
 
-fn row(track: &MessageTrack) -> Value {
-    let state = match track.state() {
-        State::Consumed => msgid("consumed"),
-        State::InFlight => msgid("in flight"),
-        State::NotConsumed => msgid("not consumed"),
-        State::Filtered => msgid("filtered"),
-        State::Unspecified => msgid("unknown"),
+fn row(track: &MessageTrack, passage: Option<Passage>) -> Value {
+    let state = match (track.state(), passage) {
+        (State::InFlight, _) => msgid("in flight"),
+        (State::NotConsumed, _) => msgid("not consumed"),
+        (State::Unspecified, _) => msgid("unknown"),
+        (_, Some(Passage::Skipped)) => msgid("skipped"),
+        (_, Some(Passage::Filtered)) | (State::Filtered, None) => msgid("filtered"),
+        (_, Some(Passage::Delivered)) | (State::Consumed, None) => msgid("consumed"),
     };
     context! {
         state,

@@ -102,6 +102,14 @@ impl<'a> DedupRule<'a> {
         }
     }
 
+    /// The digest of the content that the message would have under another id. Only a classic delay
+    /// that counts from the send makes it depend on the id.
+    pub fn content_under_id(self, encoded: &[u8], message_id: &[u8]) -> Option<u64> {
+        let mut identity = self.identify(encoded)?;
+        identity.message.message_id = message_id;
+        Some(self.exact_key(&identity).1.content)
+    }
+
     /// Whether the key is an id that an access point made up for a classic message, and that a
     /// repeat would not have. `send_id` is the request's nonce plus the message's position.
     pub fn is_generated(self, identity: &Identity<'_>, send_id: u128) -> bool {

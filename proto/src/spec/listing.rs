@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::{group::StoredGroup, topic::StoredTopic};
-use crate::admin::{LimitedKind, MissedDeletion, Quota, SpecListing, SpecParts};
+use crate::admin::{LimitedKind, Quota, SpecListing, SpecParts};
 
 /// The feature level from which a broker group stores several parts with one command.
 pub const LEVEL: u32 = 9;
-/// The feature level from which a broker group records lifted quotas and missed deletions.
+/// The feature level from which a broker group records lifted quotas.
 pub const CATCH_UP_LEVEL: u32 = 10;
 
 /// The topics and consumer groups of a listing, by name.
@@ -20,11 +20,16 @@ pub struct Catalog {
     pub stamp: Option<u64>,
     pub groups_stamp: Option<u64>,
     pub quotas: Vec<Quota>,
-    pub missed_deletions: Vec<MissedDeletion>,
-    pub time_ms: u64,
+    pub tombstones: BTreeMap<(LimitedKind, String), u64>,
+    pub first_reads: BTreeMap<String, u64>,
 }
 
 impl Catalog {
+    /// The time of the last deletion of a topic or consumer group.
+    pub fn deleted_at(&self, kind: LimitedKind, name: &str) -> Option<u64> {
+        self.tombstones.get(&(kind, name.to_owned())).copied()
+    }
+
     /// Takes the newer parts of `other`.
     pub fn merge(&mut self, other: &Self) {
         for (name, topic) in &other.topics {
@@ -69,6 +74,11 @@ impl From<SpecListing> for Catalog {
             }
         }
 
+        let mut tombstones = BTreeMap::new();
+        for tombstone in listing.tombstones {
+            tombstones.insert((tombstone.kind(), tombstone.name), tombstone.version);
+        }
+
         Self {
             topics,
             groups,
@@ -76,8 +86,8 @@ impl From<SpecListing> for Catalog {
             stamp: listing.stamp,
             groups_stamp: listing.groups_stamp,
             quotas: listing.quotas,
-            missed_deletions: listing.missed_deletions,
-            time_ms: listing.time_ms,
+            tombstones,
+            first_reads: listing.first_reads.into_iter().collect(),
         }
     }
 }

@@ -29,6 +29,9 @@ pub const LEVEL: u32 = 10;
 /// The stored name of the trace topic. Classic clients call it `RMQ_SYS_TRACE_TOPIC`.
 pub const TOPIC: &str = "RMQ_TRACE_TOPIC";
 
+/// Begins the client id of a tool that only looks at messages, under any consumer group's name.
+pub const TOOL_CLIENT_PREFIX: &str = "mqadmin-viewer@";
+
 const FIELD_END: char = '\u{1}';
 const LINE_END: char = '\u{2}';
 

@@ -58,7 +58,17 @@ pub fn index_keys(record: &TraceRecord) -> Vec<String> {
 
     let ids = [&event.message_id, &event.first_message_id].into_iter().filter(|id| !id.is_empty());
     let keys = event.keys.iter().map(|key| message_key(&event.topic, key));
-    ids.cloned().chain(keys).collect()
+    ids.map(|id| id_key(id)).chain(keys).collect()
+}
+
+/// The key of the records that name a message by its id. Classic tools look the id itself up, but
+/// get all keys of a trace message in one property, which has separators.
+pub fn id_key(id: &str) -> String {
+    if id.contains(|c: char| c == ' ' || c.is_control()) {
+        format!("@id:{:x}", tag_hash(id))
+    } else {
+        id.to_owned()
+    }
 }
 
 /// The keys of all records that may name a message by its offset.

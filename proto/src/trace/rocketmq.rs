@@ -13,6 +13,7 @@ use super::summary::Summary;
 use super::{lines, push_line};
 use crate::admin::{TraceEvent, trace_event::Kind};
 use crate::remoting::properties::DEFAULT_REGION;
+use crate::tag_hash;
 
 /// The ordinals of RocketMQ's `MessageType`.
 const NORMAL: &str = "0";
@@ -143,16 +144,20 @@ fn client_event(fields: &[&str]) -> Option<TraceEvent> {
         keys: keys.split(' ').map(str::to_owned).collect(),
         ..TraceEvent::default()
     };
+    // Only a producer's lines name a topic. A request id pairs those of a consumer.
+    let of_producer =
+        |kind: Kind, keys: &str| TraceEvent { topic: field(4).to_owned(), ..event(kind, 5, keys) };
 
     Some(match field(0) {
         "Pub" => {
             let has_failed = [field(12), field(13)].contains(&"false");
             let detail = if has_failed { "failed" } else { "" }.to_owned();
-            TraceEvent { detail, elapsed_ms: number(10), ..event(Kind::ClientSent, 5, field(7)) }
+            TraceEvent { detail, elapsed_ms: number(10), ..of_producer(Kind::ClientSent, field(7)) }
         }
         "SubBefore" => {
             let attempt = number(6).saturating_add(1).try_into().ok()?;
-            TraceEvent { attempt, ..event(Kind::ClientConsuming, 5, field(7)) }
+            let delivery = tag_hash(field(4));
+            TraceEvent { attempt, delivery, ..event(Kind::ClientConsuming, 5, field(7)) }
         }
         "SubAfter" => {
             let result = field(6).parse().ok().and_then(|code: usize| CONSUME_RESULTS.get(code));
@@ -160,6 +165,7 @@ fn client_event(fields: &[&str]) -> Option<TraceEvent> {
             TraceEvent {
                 time_ms: number(7),
                 group: field(8).to_owned(),
+                delivery: tag_hash(field(1)),
                 elapsed_ms: number(3),
                 detail: result.copied().unwrap_or(by_flag).to_owned(),
                 ..event(Kind::ClientConsumed, 2, field(5))
@@ -167,11 +173,11 @@ fn client_event(fields: &[&str]) -> Option<TraceEvent> {
         }
         "EndTransaction" => {
             let detail = field(11).to_owned();
-            TraceEvent { detail, ..event(Kind::ClientEndedTransaction, 5, field(7)) }
+            TraceEvent { detail, ..of_producer(Kind::ClientEndedTransaction, field(7)) }
         }
         "Recall" => {
             let detail = if field(6) == "true" { "" } else { "failed" }.to_owned();
-            TraceEvent { detail, ..event(Kind::ClientRecalled, 5, "") }
+            TraceEvent { detail, ..of_producer(Kind::ClientRecalled, "") }
         }
         _ => return None,
     })

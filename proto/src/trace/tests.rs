@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 
-use super::records::{index_keys, offset_keys, push_record, read_records};
+use super::records::{id_key, index_keys, offset_keys, push_record, read_records};
 use super::rocketmq::{push_rocketmq_line, read_client_events};
 use super::summary::Summary;
 use super::timeline::{gap_event, merge};
@@ -28,7 +28,7 @@ fn delivered(time_ms: u64, attempt: u32) -> TraceEvent {
 }
 
 fn merged(events: Vec<TraceEvent>) -> QueryTracesResponse {
-    merge(vec![QueryTracesResponse { events, ..Default::default() }], Vec::new())
+    merge("orders", vec![QueryTracesResponse { events, ..Default::default() }], Vec::new())
 }
 
 fn kinds(timeline: &QueryTracesResponse) -> Vec<Kind> {
@@ -169,4 +169,25 @@ proptest! {
             prop_assert!(offset_keys(9, 2, offset).any(|key| keys.contains(&key)));
         }
     }
+}
+
+#[test]
+fn an_id_with_a_separator_is_no_part_of_a_key() {
+    let event = TraceEvent { message_id: "A\u{2}B C".into(), ..event(Kind::Sent, 1) };
+    let record = TraceRecord { event: Some(event), ..TraceRecord::default() };
+
+    assert_eq!(index_keys(&record), [id_key("A\u{2}B C")]);
+    assert!(id_key("A\u{2}B C").chars().all(|c| c.is_ascii_graphic()));
+    assert_eq!(id_key("ID"), "ID");
+}
+
+#[test]
+fn a_client_trace_without_its_namespace_must_fit_the_time_of_the_message() {
+    let stored = TraceEvent { group: String::new(), ..event(Kind::Stored, 50) };
+    let events = vec![stored, event(Kind::ClientConsuming, 40), event(Kind::ClientConsuming, 60)];
+    let reading_groups = vec!["test%billing".to_owned()];
+    let part = QueryTracesResponse { events, reading_groups, ..Default::default() };
+
+    let timeline = merge("test%orders", vec![part], Vec::new());
+    assert_eq!(Vec::from_iter(timeline.events.iter().map(|event| event.time_ms)), [50, 60]);
 }

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::admin::{QueryTracesResponse, TraceEvent, trace_event::Kind};
 
+/// The default timeout of a classic send, whose line has the time at which it began.
+const MAX_SEND_MS: u64 = 3000;
+
 /// One delivery of one message: its broker group, id, consumer group and delivery id.
 type DeliveryKey = (String, String, String, u64);
 
@@ -14,6 +17,15 @@ impl Kind {
 
     fn is_from_client(self) -> bool {
         self >= Self::ClientSent
+    }
+
+    fn is_from_consumer(self) -> bool {
+        matches!(self, Self::ClientConsuming | Self::ClientConsumed)
+    }
+
+    /// Whether the consumer group has got the message, or may have.
+    fn is_delivery(self) -> bool {
+        (Self::Delivered..=Self::AckRefused).contains(&self) || self.is_from_consumer()
     }
 }
 
@@ -29,13 +41,18 @@ pub fn gap_event(broker_name: &str, time_ms: u64, cause: String) -> TraceEvent {
 }
 
 /// Merges the leaders' responses. `unknown` has a gap for each broker group that gave none.
-pub fn merge(parts: Vec<QueryTracesResponse>, unknown: Vec<TraceEvent>) -> QueryTracesResponse {
+pub fn merge(
+    topic: &str,
+    parts: Vec<QueryTracesResponse>,
+    unknown: Vec<TraceEvent>,
+) -> QueryTracesResponse {
     let is_traced = parts.iter().any(|part| part.is_traced);
     let truncated = parts.iter().any(|part| part.truncated);
+    let readers = parts.iter().flat_map(|part| part.reading_groups.clone()).collect();
     let found = parts.into_iter().flat_map(|part| part.events);
     let (gaps, mut events): (Vec<_>, Vec<_>) = found.partition(|event| event.kind() == Kind::Gap);
 
-    drop_foreign_client_events(&mut events);
+    drop_foreign_client_events(&mut events, topic, readers);
     complete_from_deliveries(&mut events);
     drop_explained_timeouts(&mut events);
     drop_filtered_if_set_aside(&mut events);
@@ -49,9 +66,54 @@ pub fn merge(parts: Vec<QueryTracesResponse>, unknown: Vec<TraceEvent>) -> Query
     let lacks_send = events.iter().any(|event| event.kind() == Kind::Stored);
     let may_have_gaps = truncated || lacks_send || !gaps.is_empty();
 
+    if is_traced && !may_have_gaps {
+        mark_skips(&mut events);
+    }
+
     events.extend(gaps);
     sort(&mut events);
-    QueryTracesResponse { error: None, events, is_traced, may_have_gaps, truncated }
+    QueryTracesResponse { events, is_traced, may_have_gaps, truncated, ..Default::default() }
+}
+
+/// How a consumer group's offset has come to pass a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Passage {
+    Delivered,
+    Filtered,
+    Skipped,
+}
+
+/// For the timeline of one message id. `None` if it does not tell.
+pub fn passage(timeline: &QueryTracesResponse, group: &str) -> Option<Passage> {
+    let of_group = timeline.events.iter().filter(|event| event.group == group);
+    let kinds: Vec<_> = of_group.map(TraceEvent::kind).collect();
+
+    if kinds.iter().any(|kind| kind.is_delivery()) {
+        Some(Passage::Delivered)
+    } else if !timeline.is_traced || timeline.may_have_gaps || !has_history(timeline) {
+        None
+    } else if kinds.contains(&Kind::Filtered) {
+        Some(Passage::Filtered)
+    } else {
+        (!kinds.contains(&Kind::SetAside)).then_some(Passage::Skipped)
+    }
+}
+
+/// The consumer group that an event concerns; empty for a step of the send.
+pub fn consumer_of(event: &TraceEvent) -> &str {
+    let is_from_producer = event.kind().is_from_client() && !event.kind().is_from_consumer();
+    if is_from_producer { "" } else { &event.group }
+}
+
+/// Whether an event reports that something went wrong.
+pub fn is_failure(event: &TraceEvent) -> bool {
+    match event.kind() {
+        Kind::Retry | Kind::TimedOut | Kind::DeadLettered | Kind::AckRefused => true,
+        Kind::TransactionParked => true,
+        Kind::ClientConsumed => event.detail != "SUCCESS",
+        Kind::ClientSent | Kind::ClientRecalled => event.detail == "failed",
+        _ => false,
+    }
 }
 
 /// Whether a timeline says more than that the message is stored.
@@ -86,12 +148,54 @@ pub fn position(event: &TraceEvent) -> Option<String> {
     Some(position)
 }
 
-/// Most lines of clients name no topic. The caller may see only those about a message of its own.
-fn drop_foreign_client_events(events: &mut Vec<TraceEvent>) {
-    let from_brokers = events.iter().filter(|event| !event.kind().is_from_client());
-    let ids: HashSet<_> = from_brokers.map(|event| event.message_id.clone()).collect();
+/// Messages of several topics can have one id. So a producer's line must also name the topic, and a
+/// consumer's line, which names none, must be from a consumer group that reads it.
+fn drop_foreign_client_events(events: &mut Vec<TraceEvent>, topic: &str, mut readers: Vec<String>) {
+    let from_brokers = || events.iter().filter(|event| !event.kind().is_from_client());
+    let ids: HashSet<_> = from_brokers().map(|event| event.message_id.clone()).collect();
+    readers.extend(from_brokers().map(|event| event.group.clone()));
 
-    events.retain(|event| ids.contains(&event.message_id));
+    // Java clients leave the namespace out of their lines. Such a line may be about another
+    // namespace's message, unless it fits the time of this one.
+    let stored_ms = from_brokers().map(|event| event.time_ms).min().unwrap_or(0);
+    let names = |name: &str, in_line: &str, event: &TraceEvent| {
+        let lead_ms = if event.kind() == Kind::ClientSent { MAX_SEND_MS } else { 0 };
+        let is_short_name = name.split_once('%').is_some_and(|(_, rest)| rest == in_line)
+            && event.time_ms.saturating_add(lead_ms) >= stored_ms;
+        !in_line.is_empty() && (name == in_line || is_short_name)
+    };
+    let is_of_reader =
+        |event: &TraceEvent| readers.iter().any(|reader| names(reader, &event.group, event));
+
+    // Older clients name their consumer group only in the first line of a request.
+    let begun = events.iter().filter(|event| event.kind() == Kind::ClientConsuming);
+    let requests: HashSet<_> =
+        begun.filter(|event| is_of_reader(event)).map(|event| event.delivery).collect();
+
+    events.retain(|event| {
+        let is_of_topic = match event.kind() {
+            Kind::ClientConsumed if event.group.is_empty() => requests.contains(&event.delivery),
+            kind if kind.is_from_consumer() => is_of_reader(event),
+            kind if kind.is_from_client() => names(topic, &event.topic, event),
+            _ => true,
+        };
+        is_of_topic && ids.contains(&event.message_id)
+    });
+}
+
+/// A commit also passes the messages that lie before a new consumer's start, or before a seek.
+fn mark_skips(events: &mut [TraceEvent]) {
+    let reader = |event: &TraceEvent| (event.message_id.clone(), event.group.clone());
+    let is_read = |event: &&TraceEvent| {
+        event.kind().is_delivery() || matches!(event.kind(), Kind::Filtered | Kind::SetAside)
+    };
+    let read: HashSet<_> = events.iter().filter(is_read).map(reader).collect();
+
+    for event in events {
+        if event.kind() == Kind::Committed && !read.contains(&reader(event)) {
+            event.set_kind(Kind::Skipped);
+        }
+    }
 }
 
 fn delivery_key(event: &TraceEvent) -> DeliveryKey {

@@ -38,6 +38,7 @@ test('a traced message has a timeline with its repeats', async () => {
   await shop.shows('/message?topic=payments&queue=0&offset=0', /Timeline .* SENT .* REPEATED .* REPEATED /);
   await shop.shows('/messages?topic=payments&key=unknown', /No message matches/, /Timeline Nothing is recorded/);
   await shop.shows('/message?topic=orders&queue=0&offset=0', /The topic is not traced/);
+  await shop.shows('/topic?name=payments', /The topic is traced/);
 });
 
 test('the repeat of a delayed message leads to the timers', async () => {

@@ -45,9 +45,9 @@ impl PlacementMetrics {
         self.conflicts.retain(keep);
     }
 
-    pub(crate) fn repeated(&self, topic: &Topic, has_other_body: bool) {
+    pub(crate) fn repeated(&self, topic: &Topic, is_conflict: bool) {
         let label = TopicLabel { topic: Name(topic.clone()) };
         self.repeats.get_or_create(&label).inc();
-        self.conflicts.get_or_create(&label).inc_by(has_other_body.into());
+        self.conflicts.get_or_create(&label).inc_by(is_conflict.into());
     }
 }

@@ -217,7 +217,7 @@ pub enum Error {
     #[error("topic {topic} deduplicates by {key}, which the message does not have")]
     NoDedupKey { topic: Topic, key: String },
     #[error(
-        "message {message_id} was not stored: topic {topic} knows its key with another body, and \
+        "message {message_id} was not stored: topic {topic} knows its key with other content, and \
          has dedup_refuse_conflicts set"
     )]
     KeyConflict { topic: Topic, message_id: String },

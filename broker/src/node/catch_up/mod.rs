@@ -3,9 +3,8 @@
 //!
 //! The leader polls each other leader. The response is empty while that one's stamp is unchanged. A
 //! part is stored once two polls in a row have found it, because a change may still be on its way
-//! here. The same poll brings [`quotas`] and [`deletions`], which have rules of their own.
+//! here. The same poll brings [`quotas`], which have rules of their own. Deletions are never copied.
 
-mod deletions;
 mod quotas;
 
 use std::collections::{BTreeMap, HashSet};
@@ -108,7 +107,6 @@ impl Task {
         request.known_stamp = peer.stamp;
         request.with_quotas = true;
 
-        let asked_at = self.broker.view().now();
         let theirs = match self.admin.catalog_of(name, request, CALL_TIMEOUT).await {
             Ok(theirs) if theirs.stamp.is_some() && theirs.stamp == peer.stamp => return Ok(0),
             Ok(theirs) => theirs,
@@ -118,10 +116,8 @@ impl Task {
             }
         };
 
-        // Deletions come first, since the other parts may belong to a successor of the same name.
         let mut result = Ok(());
         if own_level >= level::CATCH_UP {
-            deletions::follow(&self.broker, &theirs, asked_at).await?;
             result = quotas::copy(&self.broker, &theirs.quotas).await;
         }
 

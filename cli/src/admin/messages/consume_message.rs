@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Result, bail};
 use clap::Args;
+use proto::internal::trace::TOOL_CLIENT_PREFIX;
 use proto::{
     ConsumerGroup, TagFilter, Topic,
     admin::{QueryMessagesRequest, QueuePlace, query_messages_request::By},
@@ -68,6 +69,7 @@ impl Consume {
     pub(crate) async fn run(self, session: &Session, config: ClientConfig) -> Result<Report> {
         // The consumer would create a missing topic on use.
         route::queues(session, &self.topic).await?;
+        let config = config.client_id(format!("{TOOL_CLIENT_PREFIX}{:08x}", rand::random::<u32>()));
         let consumer =
             PullConsumer::builder(config, self.group.as_str()).initial_offset(InitialOffset::First);
         let consumer = consumer.build().await.map_err(|error| failure(&error))?;

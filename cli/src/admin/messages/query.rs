@@ -225,6 +225,13 @@ pub struct Print {
 impl Print {
     pub(crate) async fn run(self, session: &Session, as_json: bool) -> Result<Report> {
         if self.tail.is_given() {
+            let QueryRange { times, max, read_options } = &self.range;
+            let has_end = times.end.is_some() || *max != DEFAULT_LIMIT || read_options.applied;
+            anyhow::ensure!(
+                !(self.tail.follows() && has_end),
+                "-f cannot be used with -e, -m or --applied"
+            );
+
             let tail = self.to_tail(session, as_json);
             return Box::pin(tail.run(&self.tail)).await;
         }

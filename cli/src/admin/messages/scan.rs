@@ -68,6 +68,13 @@ impl<'a> Scan<'a> {
         Ok(scan)
     }
 
+    /// Asks for the stored bytes of compressed bodies too.
+    pub(super) fn include_compressed(&mut self) {
+        for request in self.request.iter_mut().chain([&mut self.template]) {
+            request.with_compressed = true;
+        }
+    }
+
     /// `None` at the end. A page may be empty.
     pub(super) async fn next_page(&mut self) -> Result<Option<Vec<BrowsedMessage>>, Failure> {
         while self.request.is_none() {

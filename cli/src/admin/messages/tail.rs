@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
+use prost::Message as _;
 use proto::{
     BrokerName, QueueId, Topic,
     admin::{QueryMessagesResponse, QueueInfo, ScanMessagesRequest, StoredMessage},
@@ -31,23 +32,34 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The last messages are held in memory, to be printed oldest first.
 const MAX_LAST: i64 = 100_000;
+/// The last messages are held in memory up to this size. Larger ones are read a second time.
+const MAX_HELD_BYTES: usize = 32 << 20;
+/// The value of a bare `-f`.
+const FOLLOW: &str = "follow";
 
 #[derive(Debug, Args)]
 pub(super) struct TailFlags {
-    /// Only the newest N messages, oldest first.
+    /// Only the newest N messages, oldest first. Above 32 MiB in all, they are printed one per line.
     #[arg(long, alias = "tail", value_name = "N", conflicts_with_all = ["max", "applied"])]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=MAX_LAST))]
     last: Option<u32>,
     /// Prints new messages until Ctrl-C, one per line. With --last or -b, it starts with those.
     #[arg(long, conflicts_with_all = ["max", "applied", "end"])]
     follow: bool,
+    /// The same as --follow. With a value, it is a flag of RocketMQ's printMsgByQueue, and is ignored.
+    #[arg(short = 'f', value_name = "BOOL", num_args = 0..=1, default_missing_value = FOLLOW)]
+    #[arg(conflicts_with = "follow")]
+    short_follow: Option<String>,
 }
 
 impl TailFlags {
     pub(super) fn is_given(&self) -> bool {
-        self.follow || self.last.is_some()
+        self.follows() || self.last.is_some()
+    }
+
+    pub(super) fn follows(&self) -> bool {
+        self.follow || self.short_follow.as_deref() == Some(FOLLOW)
     }
 }
 
@@ -64,15 +76,20 @@ pub(super) struct Tail<'a> {
     pub(super) as_json: bool,
 }
 
+/// The newest matches in some queues.
+struct Last {
+    /// Oldest first. `None` if they are too large to hold.
+    held: Option<Vec<StoredMessage>>,
+    /// The offsets that they span.
+    ranges: Vec<QueueInfo>,
+}
+
 impl Tail<'_> {
     pub(super) async fn run(&self, flags: &TailFlags) -> Result<Report> {
         if let Some(count) = flags.last
-            && !flags.follow
+            && !flags.follows()
         {
-            let queues = self.queues().await?;
-            let messages = self.last(&queues, count).await?;
-            let found = QueryMessagesResponse { messages, ..Default::default() };
-            return Ok(query::list(&found, self.shows_bodies, ""));
+            return Box::pin(self.report_last(count)).await;
         }
 
         let mut interrupt = signal(SignalKind::interrupt())?;
@@ -80,6 +97,24 @@ impl Tail<'_> {
             _ = interrupt.recv() => {}
             () = terminal::output_closed() => {}
             ended = Box::pin(self.follow(flags.last)) => ended?,
+        }
+        Ok(Report::silent())
+    }
+
+    /// Messages that are too large for a table are printed one per line.
+    async fn report_last(&self, count: u32) -> Result<Report> {
+        let Last { held, ranges } = self.last(&self.queues().await?, count).await?;
+        if let Some(messages) = held {
+            let found = QueryMessagesResponse { messages, ..Default::default() };
+            return Ok(query::list(&found, self.shows_bodies, ""));
+        }
+
+        if !self.as_json {
+            self.print_ranges(&ranges, "").await?;
+        } else if write_line(r#"{"truncated":false,"messages":["#)?
+            && self.print_ranges(&ranges, ",").await?
+        {
+            write_line("]}")?;
         }
         Ok(Report::silent())
     }
@@ -93,22 +128,15 @@ impl Tail<'_> {
             positions.advance(&queues)?;
         }
         if let Some(count) = last {
-            for message in self.last(&queues, count).await? {
-                if !self.print(&message)? {
-                    return Ok(());
-                }
+            let ranges = self.last(&queues, count).await?.ranges;
+            if !self.print_ranges(&ranges, "").await? {
+                return Ok(());
             }
         }
 
-        let mut template = self.filters.clone();
-        template.oldest_first = true;
         loop {
-            let ranges = positions.advance(&queues)?;
-            let mut merge = QueueMerge::begin(self.session, &template, &ranges).await?;
-            while let Some(message) = merge.next_message().await? {
-                if !self.print(&message)? {
-                    return Ok(());
-                }
+            if !self.print_ranges(&positions.advance(&queues)?, "").await? {
+                return Ok(());
             }
 
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -131,32 +159,58 @@ impl Tail<'_> {
         Ok(queues)
     }
 
-    /// The newest matches in the queues, oldest first.
-    async fn last(&self, queues: &[QueueInfo], count: u32) -> Result<Vec<StoredMessage>> {
+    async fn last(&self, queues: &[QueueInfo], count: u32) -> Result<Last> {
         let mut merge = QueueMerge::begin(self.session, &self.filters, queues).await?;
+        let mut first_offsets = BTreeMap::new();
+        let mut newest_first = Vec::new();
+        let mut bytes = 0;
 
-        let mut messages = Vec::new();
-        while messages.len() < count as usize
-            && let Some(message) = merge.next_message().await?
-        {
-            messages.push(message);
+        for _ in 0..count {
+            let Some(message) = merge.next_message().await? else { break };
+            first_offsets.insert((message.broker_name.clone(), message.queue_id), message.offset);
+            bytes += message.encoded_len();
+            if bytes <= MAX_HELD_BYTES {
+                newest_first.push(message);
+            }
         }
-        messages.reverse();
-        Ok(messages)
+
+        let range = |queue: &QueueInfo| {
+            let first = first_offsets.get(&(queue.broker_name.clone(), queue.queue_id))?;
+            Some(QueueInfo { min_offset: *first, ..queue.clone() })
+        };
+        let ranges = queues.iter().filter_map(range).collect();
+        let held = (bytes <= MAX_HELD_BYTES).then(|| newest_first.into_iter().rev().collect());
+        Ok(Last { held, ranges })
     }
 
-    /// Prints one line. Returns false if the reader has closed the pipe.
-    fn print(&self, message: &StoredMessage) -> Result<bool> {
-        let line = if self.as_json {
-            query::message_json(message).to_string()
-        } else {
-            query::row(message, self.shows_bodies).map(|cell| escaped(&cell)).join("\t")
-        };
+    /// Prints a line for each match, oldest first. `separator` begins each line but the first.
+    /// Returns false if the reader has closed the pipe.
+    async fn print_ranges(&self, ranges: &[QueueInfo], separator: &str) -> Result<bool> {
+        let mut template = self.filters.clone();
+        template.oldest_first = true;
+        let mut merge = QueueMerge::begin(self.session, &template, ranges).await?;
 
-        match io::stdout().write_all(format!("{line}\n").as_bytes()) {
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-            written => written.map(|()| true).context("write a message"),
+        let mut prefix = "";
+        while let Some(message) = merge.next_message().await? {
+            let line = if self.as_json {
+                query::message_json(&message).to_string()
+            } else {
+                query::row(&message, self.shows_bodies).map(|cell| escaped(&cell)).join("\t")
+            };
+            if !write_line(&format!("{prefix}{line}"))? {
+                return Ok(false);
+            }
+            prefix = separator;
         }
+        Ok(true)
+    }
+}
+
+/// Returns false if the reader has closed the pipe.
+fn write_line(line: &str) -> Result<bool> {
+    match io::stdout().write_all(format!("{line}\n").as_bytes()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        written => written.map(|()| true).context("write a message"),
     }
 }
 

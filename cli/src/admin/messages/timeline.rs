@@ -117,7 +117,7 @@ impl Timelines {
 }
 
 /// `None` if the access point runs a release without traces.
-async fn query(
+pub(super) async fn query(
     session: &Session,
     request: QueryTracesRequest,
 ) -> Result<Option<QueryTracesResponse>, Failure> {

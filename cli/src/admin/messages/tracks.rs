@@ -1,12 +1,15 @@
 //! The state of a message in each consumer group.
 
 use proto::admin::{
-    MessageTrack, RetryTrack, StoredMessage, TrackMessageRequest, TrackRetriesRequest,
-    TrackRetriesResponse, message_track::State, retry_track,
+    MessageTrack, QueryTracesRequest, QueryTracesResponse, RetryTrack, StoredMessage,
+    TrackMessageRequest, TrackRetriesRequest, TrackRetriesResponse, message_track::State,
+    retry_track,
 };
+use proto::internal::trace::{self, Passage};
 use serde_json::{Value, json};
 use tonic::{Code, Response};
 
+use super::timeline;
 use crate::{
     admin::{
         session::Session,
@@ -24,10 +27,10 @@ pub(super) struct Track {
 
 pub(super) async fn read(
     session: &Session,
-    topic: &str,
+    topic_name: &str,
     stored: &StoredMessage,
 ) -> Result<Vec<Track>, Failure> {
-    let topic = topic.to_owned();
+    let topic = topic_name.to_owned();
     let broker_name = stored.broker_name.clone();
     let queue_id = stored.queue_id;
     let offset = stored.offset;
@@ -50,19 +53,46 @@ pub(super) async fn read(
     });
     let retries = retries.await?;
     Failure::of(retries.error)?;
-    Ok(found.tracks.into_iter().map(|track| Track::new(track, &retries.tracks)).collect())
+
+    let mut request = QueryTracesRequest::default();
+    topic_name.clone_into(&mut request.topic);
+    let system = stored.message.as_ref().and_then(|message| message.system_properties.as_ref());
+    request.message_id.extend(system.map(|system| system.message_id.as_str()));
+
+    // The offsets alone do not tell how a consumer group has passed the message.
+    let mut timeline = None;
+    if found.tracks.iter().any(is_passed) {
+        timeline = timeline::query(session, request).await.ok().flatten();
+    }
+
+    let timeline = timeline.unwrap_or_default();
+    let track = |track| Track::new(track, &retries.tracks, &timeline);
+    Ok(found.tracks.into_iter().map(track).collect())
+}
+
+fn is_passed(track: &MessageTrack) -> bool {
+    matches!(track.state(), State::Consumed | State::Filtered)
 }
 
 impl Track {
-    fn new(track: MessageTrack, retries: &[RetryTrack]) -> Self {
+    fn new(
+        mut track: MessageTrack,
+        retries: &[RetryTrack],
+        timeline: &QueryTracesResponse,
+    ) -> Self {
         let Some(retry) = retries.iter().find(|retry| retry.group == track.group) else {
-            let state = match track.state() {
-                State::Consumed => "CONSUMED",
-                State::InFlight => "IN_FLIGHT",
-                State::NotConsumed => "NOT_CONSUME_YET",
-                State::Filtered => "CONSUMED_BUT_FILTERED",
-                State::Unspecified => "UNKNOWN",
+            let passage = trace::passage(timeline, &track.group).filter(|_| is_passed(&track));
+            let state = match (passage, track.state()) {
+                (Some(Passage::Skipped), _) => "SKIPPED",
+                (Some(Passage::Filtered), _) | (None, State::Filtered) => "CONSUMED_BUT_FILTERED",
+                (Some(Passage::Delivered), _) | (None, State::Consumed) => "CONSUMED",
+                (None, State::InFlight) => "IN_FLIGHT",
+                (None, State::NotConsumed) => "NOT_CONSUME_YET",
+                (None, State::Unspecified) => "UNKNOWN",
             };
+            if matches!(passage, Some(Passage::Skipped | Passage::Filtered)) {
+                track.done_ms = 0;
+            }
             return Self { state, fields: track };
         };
         let mut fields =
@@ -105,7 +135,9 @@ mod tests {
 
     #[test]
     fn a_track_has_only_the_fields_that_apply() {
-        let json = |track: &MessageTrack| Track::new(track.clone(), &[]).json();
+        let json = |track: &MessageTrack| {
+            Track::new(track.clone(), &[], &QueryTracesResponse::default()).json()
+        };
         let mut track = MessageTrack { group: "g".into(), ..Default::default() };
         track.set_state(State::Consumed);
         assert_eq!(json(&track), json!({ "group": "g", "state": "CONSUMED" }));

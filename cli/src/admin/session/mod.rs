@@ -4,6 +4,7 @@ pub(super) mod change;
 mod connection;
 mod effects;
 mod failover;
+pub(super) mod leftovers;
 pub(super) mod nodes;
 pub(super) mod operator;
 pub(super) mod resolve;

@@ -7,7 +7,10 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use proto::{admin::LimitedKind, text::escaped};
+use proto::{
+    admin::{LimitedKind, change_request::Change},
+    text::escaped,
+};
 use serde_json::json;
 
 use super::{
@@ -25,6 +28,7 @@ use crate::{
         security::users::Users,
         session::{
             Session,
+            leftovers::Leftover,
             specs::{Specs, has_warned, one_cluster},
         },
         topics::retention::Preview,
@@ -74,7 +78,7 @@ impl Apply {
         }
         let wanted = Wanted::read(&self.files, self.secrets.as_deref())?;
         let session = &session.within(self.cluster.as_deref()).await?;
-        let drifts = self.compare(session, &wanted).await?;
+        let (drifts, leftovers) = self.compare(session, &wanted).await?;
         if !as_json {
             // A closed pipe must not leave the cluster half changed.
             let _ = print(&drifts);
@@ -83,7 +87,11 @@ impl Apply {
         let [created, updated, deleted] =
             [Action::Create, Action::Update, Action::Delete].map(count);
         let changes: Vec<_> = drifts.iter().map(Drift::json).collect();
-        let report = Report::new(json!({ "dry_run": self.dry_run, "changes": changes }));
+        let mut report = Report::new(json!({ "dry_run": self.dry_run, "changes": changes }));
+        if !leftovers.is_empty() {
+            report = report.field("leftovers", leftovers.iter().map(Leftover::json).collect());
+            report = leftovers.iter().map(Leftover::line).fold(report, Report::line);
+        }
         if drifts.is_empty() {
             return Ok(report.line("the cluster matches the files"));
         }
@@ -128,7 +136,12 @@ impl Apply {
         })
     }
 
-    async fn compare(&self, session: &Session, wanted: &Wanted) -> Result<Vec<Drift>> {
+    /// Returns the changes, and the leftovers of failed deletions that those do not settle.
+    async fn compare(
+        &self,
+        session: &Session,
+        wanted: &Wanted,
+    ) -> Result<(Vec<Drift>, Vec<Leftover>)> {
         let brokers = one_cluster(session).await?;
         let users = Users(session.clone());
         let specs = Specs::read(session).await?;
@@ -167,8 +180,24 @@ impl Apply {
             drifts.extend(drift.with_context(|| format!("nothing was changed: user {name}"))?);
         }
         drifts.extend(prune::deletions(session, wanted, &current, &self.prune).await?);
-        Ok(drifts)
+
+        let mut leftovers = lagging.leftovers;
+        leftovers.retain(|leftover| !drifts.iter().any(|drift| settles(drift, leftover)));
+        Ok((drifts, leftovers))
     }
+}
+
+/// Whether a change deletes the leftover, or brings it back in the other broker groups.
+fn settles(drift: &Drift, leftover: &Leftover) -> bool {
+    let is_topic = leftover.kind == LimitedKind::Topic;
+    let changed = match &drift.step {
+        Step::Change(Change::DeleteTopic(topic)) if is_topic => Some(topic),
+        Step::Change(Change::DeleteGroup(group)) if !is_topic => Some(group),
+        Step::Alter(request) if is_topic => request.topic.as_ref().map(|spec| &spec.topic),
+        Step::Alter(request) => request.group.as_ref().map(|spec| &spec.group),
+        Step::Change(_) | Step::User { .. } => None,
+    };
+    changed == Some(&leftover.name)
 }
 
 fn print(drifts: &[Drift]) -> io::Result<()> {

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use proto::admin::{LimitedKind, ListSpecsRequest};
+use proto::admin::LimitedKind;
 
 use crate::{
-    admin::session::{Session, if_served},
+    admin::session::{
+        Session,
+        leftovers::{self, Leftover},
+    },
     failure::Failure,
 };
 
@@ -16,23 +19,15 @@ type Brokers = BTreeMap<(LimitedKind, String), Vec<String>>;
 pub(super) struct Lagging {
     specs: Brokers,
     quotas: Brokers,
+    pub(super) leftovers: Vec<Leftover>,
 }
 
 impl Lagging {
-    /// An access point before release 0.1.4 reports nothing.
     pub(super) async fn read(session: &Session) -> Result<Self, Failure> {
-        let mut request = ListSpecsRequest::default();
-        request.all_topics = true;
-        request.all_groups = true;
-        request.with_lagging = true;
-
-        let call =
-            session.call(request, |mut c, r| async move { if_served(c.list_specs(r).await) });
-        let listed = call.await?.unwrap_or_default();
-        Failure::of(listed.error)?;
-
         let mut lagging = Self::default();
-        for item in listed.lagging {
+        for item in leftovers::lagging(session, true).await? {
+            lagging.leftovers.extend(Leftover::of(&item));
+
             let table = if item.is_quota { &mut lagging.quotas } else { &mut lagging.specs };
             table.insert((item.kind(), item.name), item.broker_names);
         }

@@ -23,7 +23,7 @@ pub(super) struct DedupFlags {
     /// The most keys in the window on each broker; further sends are refused [default: 100000000].
     #[arg(long = "dedupMaxKeys", value_name = "KEYS", value_parser = clap::value_parser!(u64).range(1..))]
     dedup_max_keys: Option<u64>,
-    /// Whether a known key with another body gets an error, instead of counting as a repeat
+    /// Whether a known key with other content gets an error, instead of counting as a repeat
     /// [default for a new topic: false].
     #[arg(long = "dedupRefuseConflicts", value_name = "BOOL")]
     dedup_refuse_conflicts: Option<bool>,
@@ -67,8 +67,17 @@ pub(super) fn describe(settings: Option<&Deduplication>) -> String {
 
     let window = in_words(settings.window_ms);
     let conflicts =
-        if settings.refuses_conflicts() { ", and refused with another body" } else { "" };
+        if settings.refuses_conflicts() { ", and refused with other content" } else { "" };
     format!("each key ({}) is stored once within {window}{conflicts}", settings.key)
+}
+
+/// `None` if the client library chooses the key.
+pub(super) fn advice(settings: &Deduplication) -> Option<String> {
+    let fate = if settings.refuses_conflicts() { "refused" } else { "acknowledged and dropped" };
+    let advice = format!(
+        "a key must name one event, not an order or a row: further events with that key are {fate}"
+    );
+    (settings.rule() != Some(DedupRule::Id)).then_some(advice)
 }
 
 pub(crate) fn as_json(settings: &Deduplication) -> Value {

@@ -23,7 +23,11 @@ use super::{
 };
 use crate::{
     admin::{
-        session::{Session, resolve, specs},
+        session::{
+            Session,
+            leftovers::{self, Leftover},
+            resolve, specs,
+        },
         ui::confirmation::Confirmation,
     },
     failure::Failure,
@@ -124,6 +128,7 @@ impl Update {
         let topic = altered.topic_info.unwrap_or_default();
         let deduplication = altered.topic.as_ref().and_then(dedup::of_spec);
         limits.extend(names_dedup.then(|| dedup::describe(deduplication.as_ref())));
+        limits.extend(deduplication.as_ref().filter(|_| names_dedup).and_then(dedup::advice));
         let queues = queue_counts::of_spec(altered.topic);
         let mut json =
             json!({ "topic": as_json(&topic), "brokers": queue_counts::as_json(&queues) });
@@ -365,7 +370,20 @@ pub(crate) async fn list(session: &Session) -> Result<Report> {
     let mut topics = topics(session).await?;
     topics.sort_by(|a, b| name(a).cmp(name(b)));
     let json = topics.iter().map(as_json).collect::<Vec<_>>();
-    Ok(Report::new(json!({ "topics": json })).rows(table(&topics)))
+    let report = Report::new(json!({ "topics": json })).rows(table(&topics));
+
+    // A topic with one broker group is deleted as a whole or not at all.
+    if topics.iter().all(|topic| topic.placement.len() < 2) {
+        return Ok(report);
+    }
+    let lagging = leftovers::lagging(session, false).await?;
+    let leftovers: Vec<_> = lagging.iter().filter_map(Leftover::of).collect();
+    if leftovers.is_empty() {
+        return Ok(report);
+    }
+
+    let report = report.field("leftovers", leftovers.iter().map(Leftover::json).collect());
+    Ok(leftovers.iter().map(Leftover::line).fold(report, Report::line))
 }
 
 #[derive(Debug, Args)]

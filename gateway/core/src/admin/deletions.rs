@@ -1,78 +1,84 @@
 //! Deletes a topic or a consumer group in every broker group.
 //!
-//! If one does not confirm that, the others record the deletion, and it catches up from them.
-
-use std::time::{Duration, Instant};
+//! One that does not confirm the deletion keeps what it has, until the command is repeated.
 
 use proto::{
     BrokerName,
-    admin::{
-        AlterSpecRequest, ChangeRequest, ChangeResponse, Error, LimitedKind, MissedDeletion,
-        change_request::Change,
-    },
+    admin::{ChangeRequest, ChangeResponse, Error, change_request::Change},
 };
 
-use super::{Fanout, calls, merge::Responses, settings::next_version};
+use super::{Fanout, calls, merge::Responses};
 use crate::Caller;
 
-/// The time that a frozen broker group must leave for the record, unless that is over a quarter.
-const RECORD_TIME: Duration = Duration::from_secs(2);
+type Answers = [(BrokerName, Result<ChangeResponse, Error>)];
 
 impl Fanout {
-    /// `change` is the deletion of `name`.
     pub(super) async fn delete(
         &self,
         caller: &Caller,
-        kind: LimitedKind,
-        name: &str,
-        change: Change,
+        deletion: Change,
     ) -> Result<ChangeResponse, Error> {
-        let mut deletion = MissedDeletion::default();
-        deletion.kind = kind.into();
-        name.clone_into(&mut deletion.name);
-        deletion.version = next_version(0);
-
         let groups = self.groups(caller).await?;
-        let mut hurried = caller.clone();
-        if groups.len() > 1 {
-            hurried.deadline -= RECORD_TIME.min(caller.remaining(Instant::now()) / 4);
+        let request = ChangeRequest { change: Some(deletion) };
+        let answers = self.call_each::<calls::Change>(caller, groups, request).await;
+        let outcome = describe(&answers);
+
+        let responses = Responses::of(answers, |response| response.error.take());
+        if let Some(mut error) = responses.error_unless_known() {
+            error.message = format!("{outcome}. {}", error.message);
+            return Err(error);
         }
 
-        let request = ChangeRequest { change: Some(change) };
-        let responses = self.call_each::<calls::Change>(&hurried, groups, request).await;
-        let mut confirmed = Vec::new();
-        for (group, response) in &responses {
-            if response.as_ref().is_ok_and(|response| response.error.is_none()) {
-                confirmed.push(group.clone());
-            }
-        }
+        let absent = !responses.succeeded.is_empty()
+            && responses.succeeded.iter().all(|response| response.absent);
+        Ok(ChangeResponse { error: None, absent })
+    }
+}
 
-        let responses = Responses::of(responses, |response| response.error.take());
-        let Some(mut error) = responses.error_unless_known() else {
-            let absent = !responses.succeeded.is_empty()
-                && responses.succeeded.iter().all(|response| response.absent);
-            return Ok(ChangeResponse { error: None, absent });
-        };
-
-        if self.record_deletion(caller, confirmed, deletion).await {
-            error.message.push_str(
-                "; the other broker groups have made the deletion, and the rest follow when they return, unless it is in use there",
-            );
+/// What each broker group has made of a deletion that failed.
+fn describe(answers: &Answers) -> String {
+    let mut deleted = Vec::new();
+    let mut refused = Vec::new();
+    let mut silent = Vec::new();
+    for (group, answer) in answers {
+        match answer {
+            Ok(response) if response.error.is_some() => refused.push(group.as_str()),
+            Ok(response) if response.absent => {}
+            Ok(_) => deleted.push(group.as_str()),
+            Err(_) => silent.push(group.as_str()),
         }
-        Err(error)
     }
 
-    /// Returns whether any of the broker groups has recorded it. Those below feature level 10 refuse.
-    async fn record_deletion(
-        &self,
-        caller: &Caller,
-        groups: Vec<BrokerName>,
-        deletion: MissedDeletion,
-    ) -> bool {
-        let mut request = AlterSpecRequest::default();
-        request.missed_deletion = Some(deletion);
+    let mut parts = vec![match deleted.as_slice() {
+        [] => "no broker group has confirmed the deletion".to_owned(),
+        groups => format!("deleted on {}", groups.join(", ")),
+    }];
+    if !refused.is_empty() {
+        parts.push(format!("refused by {}", refused.join(", ")));
+    }
+    if !silent.is_empty() {
+        parts.push(format!("no answer from {}", silent.join(", ")));
+    }
+    parts.push("nothing more is deleted until you repeat the command".to_owned());
+    parts.join("; ")
+}
 
-        let responses = self.call_each::<calls::AlterSpec>(caller, groups, request).await;
-        !Responses::of(responses, |response| response.error.take()).succeeded.is_empty()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_says_what_each_broker_group_did() {
+        let answer = |error, absent| Ok(ChangeResponse { error, absent });
+        let answers = [
+            ("a", answer(None, false)),
+            ("b", answer(None, true)),
+            ("c", answer(Some(Error::default()), false)),
+            ("d", Err(Error::default())),
+        ];
+        let answers = answers.map(|(group, answer)| (group.parse().unwrap(), answer));
+
+        assert!(describe(&answers).starts_with("deleted on a; refused by c; no answer from d;"));
+        assert!(describe(&answers[1..]).starts_with("no broker group has confirmed"));
     }
 }

@@ -37,6 +37,11 @@ pub(super) fn specs(list: &mut admin::ListSpecsResponse, access: &Access) {
         listing.other_hosts.retain(|topic, _| sees_topic(access, topic));
         listing.groups.retain(|config| sees_group(access, &config.group));
         listing.options.retain(|options| sees_group(access, &options.group));
+        listing.first_reads.retain(|group, _| sees_group(access, group));
+        listing.tombstones.retain(|tombstone| match tombstone.kind() {
+            admin::LimitedKind::Topic => sees_topic(access, &tombstone.name),
+            _ => sees_group(access, &tombstone.name),
+        });
         listing.attributes.retain(|attributes| match attributes.kind() {
             admin::LimitedKind::Topic => sees_topic(access, &attributes.name),
             _ => sees_group(access, &attributes.name),

@@ -85,6 +85,8 @@ impl Fanout {
         let parts = Responses::of(parts, |part| part.error.take());
         response.error = parts.error();
         response.stored = parts.succeeded.iter().map(|part| part.stored).sum();
+        response.conflicts.extend(parts.succeeded.iter().flat_map(|part| &part.conflicts));
+        response.conflicts.sort_unstable();
         add_quotas(&mut response, &parts.succeeded);
         Ok(response)
     }

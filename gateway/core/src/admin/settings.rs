@@ -2,10 +2,7 @@
 
 use proto::{
     BrokerName,
-    admin::{
-        ChangeRequest, ChangeResponse, Error, LimitedKind, LiveSetting, Quota,
-        change_request::Change,
-    },
+    admin::{ChangeRequest, ChangeResponse, Error, LiveSetting, Quota, change_request::Change},
     clock,
 };
 
@@ -30,11 +27,8 @@ impl Fanout {
     ) -> Result<ChangeResponse, Error> {
         let change = request.change.ok_or_else(|| rejected("the change is missing".to_owned()))?;
         match change {
-            Change::DeleteTopic(ref name) => {
-                return self.delete(caller, LimitedKind::Topic, name, change.clone()).await;
-            }
-            Change::DeleteGroup(ref name) => {
-                return self.delete(caller, LimitedKind::Group, name, change.clone()).await;
+            Change::DeleteTopic(_) | Change::DeleteGroup(_) => {
+                return self.delete(caller, change).await;
             }
             Change::RetireTopic(retire) => self.retire(caller, retire).await?,
             Change::PutLiveSetting(setting) => self.put_live_setting(caller, setting).await?,

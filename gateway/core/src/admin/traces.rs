@@ -22,6 +22,7 @@ impl Fanout {
         }
 
         let groups = self.groups(caller).await?;
+        let topic = request.topic.clone();
         let responses = self.call_each_newer::<calls::QueryTraces>(caller, groups, request).await;
 
         let mut parts = Vec::new();
@@ -43,6 +44,6 @@ impl Fanout {
             let cause = format!("its traces could not be read: {}", error.message);
             trace::gap_event(name.as_str(), wall_now().0, cause)
         });
-        Ok(trace::merge(parts, unknown.collect()))
+        Ok(trace::merge(&topic, parts, unknown.collect()))
     }
 }

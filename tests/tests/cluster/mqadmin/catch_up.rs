@@ -6,13 +6,10 @@ use tests::cluster::CATCH_UP;
 use tests::{BrokerGroup, Cluster, eventually};
 
 use super::shell::{Shell, assert_has};
-use crate::backup::{restore, take_backup};
 use crate::remoting::{of_queue, open_served, send};
 
 /// The exit code of `apply --dryRun` for a difference.
 const DRIFT: i32 = 5;
-/// In the warning of a leader that does not follow a deletion.
-const KEPT: &str = "it stays here";
 
 /// A classic connection to the group's only broker, which needs the topic `orders`.
 async fn connect(group: &BrokerGroup) -> Connection {
@@ -39,7 +36,7 @@ async fn until(shell: &Shell<'_>, line: &str, code: i32, check: impl Fn(&str) ->
     .await
 }
 
-/// Waits until the broker groups record lifted quotas and missed deletions.
+/// Waits until the broker groups record lifted quotas.
 async fn until_level_10(cluster: &Cluster) {
     for group in &cluster.groups {
         eventually("the feature level is 10", CATCH_UP, async || {
@@ -104,77 +101,67 @@ async fn apply_finds_and_mends_a_quota_that_has_not_caught_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deletions_catch_up_unless_they_would_take_more_than_was_asked() {
+async fn a_failed_deletion_deletes_nothing_later_and_its_leftovers_are_shown() {
     let cluster = Cluster::of(1).groups(2).start().await;
     let shell = Shell(&cluster);
-    let deleting = &cluster.groups[0];
     let lagging = &cluster.groups[1];
     until_level_10(&cluster).await;
 
-    let topics = ["orders", "idle", "used", "removed"];
+    let topics = ["orders", "shared", "removed"];
     for topic in topics {
         cluster.topic(topic, 1).await;
     }
+    shell.ok("updateTopic -t alone -b broker-b -w 1").await;
+    shell.ok("updateSubGroup -g ledger -o true").await;
+    for group in &cluster.groups {
+        connect(group).await.ok(of_queue(15).with("commitOffset", 0)).await;
+    }
     let mut connection = connect(lagging).await;
-    for topic in topics {
+    for topic in ["shared", "removed", "alone"] {
         connection.ok(send(topic, "before")).await;
     }
-    connection.ok(of_queue(15).with("commitOffset", 1)).await;
     shell.ok("deleteTopic -t removed -b broker-a --force --yes").await;
 
     lagging.kill();
     let deletions = [
-        "deleteTopic -t idle --yes",
-        "deleteTopic -t used --yes",
+        "deleteTopic -t alone --yes",
+        "deleteTopic -t shared --yes",
         "deleteSubGroup -g billing --yes",
+        "deleteSubGroup -g ledger --yes",
+        "updateQuota -t orders --messages 9000",
     ];
-    for output in run_without_a_group(&shell, &deletions).await {
-        assert_has(&output, "the rest follow when they return");
+    let outputs = run_without_a_group(&shell, &deletions).await;
+    assert_has(&outputs[0], "no broker group has confirmed the deletion; no answer from broker-b");
+    for output in &outputs[1..4] {
+        assert_has(output, "deleted on broker-a; no answer from broker-b");
     }
 
-    // It acknowledges a message before it can learn of the deletions.
-    deleting.kill();
+    // The quota shows that the returning broker group has compared itself with the other.
     lagging.start();
-    connect(lagging).await.ok(send("used", "after")).await;
-    deleting.start();
-
-    lagging.nodes[0].says(0, KEPT).await;
-    until(&shell, "exportSpec", 0, |specs| !specs.contains("idle") && !specs.contains("billing"))
-        .await;
-    for (topic, messages) in [("used", 2), ("removed", 1), ("orders", 1)] {
-        let exported = shell.ok(&format!("exportMessages -t {topic}")).await;
-        assert_eq!(exported.lines().count(), messages, "{topic}: {exported}");
+    let specs = "quotas: {topics: {orders: {messages_per_second: 9000}}}";
+    let apply = format!("apply -f {} --dryRun", shell.file("mq.yaml", specs));
+    let applied = until(&shell, &apply, 0, |output| output.contains("matches")).await;
+    for command in
+        ["deleteTopic -t shared", "deleteSubGroup -g billing", "deleteSubGroup -g ledger"]
+    {
+        assert_has(&applied, &format!("on broker-b; to finish it, run: mqadmin {command}"));
+    }
+    let listed = shell.ok("topicList").await;
+    assert_eq!(listed.matches("a failed deletion").count(), 1, "{listed}");
+    assert_has(&listed, "has left the topic shared on broker-b");
+    for topic in ["shared", "removed", "alone"] {
+        assert_has(&shell.ok(&format!("exportMessages -t {topic}")).await, "before");
     }
 
-    // The topic that stays is drift, whether the file lists it or not.
-    let prune = format!("apply -f {} --prune used --dryRun", shell.file("none.yaml", "topics:"));
-    assert_has(&shell.exits(DRIFT, &prune).await, "- topic used");
-    let apply = format!("apply -f {}", shell.file("used.yaml", "topics: {used: {queues: 1}}"));
-    assert_has(&shell.ok(&apply).await, "~ topic used: missing on broker-a");
-    assert_has(&shell.ok(&format!("{apply} --dryRun")).await, "matches");
-    cluster.finish().await;
-}
+    // It is drift if the file lists it, or prunes it.
+    let prune = format!("apply -f {} --prune shared --dryRun", shell.file("none.yaml", "topics:"));
+    assert_has(&shell.exits(DRIFT, &prune).await, "- topic shared");
+    let file = shell.file("shared.yaml", "topics: {shared: {queues: 1}}");
+    assert_has(&shell.ok(&format!("apply -f {file}")).await, "~ topic shared: missing on broker-a");
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restored_broker_group_does_not_follow_an_earlier_deletion() {
-    let cluster = Cluster::of(1).groups(2).start().await;
-    let shell = Shell(&cluster);
-    let node = &cluster.groups[0].nodes[0];
-    until_level_10(&cluster).await;
-
-    cluster.topic("orders", 1).await;
-    connect(&cluster.groups[0]).await.ok(send("orders", "kept")).await;
-    let backup = cluster.scratch.path().join("backup");
-    take_backup(&cluster, &backup).await;
-
-    node.kill();
-    run_without_a_group(&shell, &["deleteTopic -t orders --yes"]).await;
-    node.wipe();
-    let (code, output) = restore(&cluster, node, &backup).await;
-    assert_eq!(code, 0, "{output}");
-    node.start();
-
-    node.says(0, KEPT).await;
-    until(&shell, "exportMessages -t orders", 0, |lines| lines.contains("kept")).await;
+    shell.ok(deletions[2]).await;
+    shell.ok(deletions[3]).await;
+    let applied = shell.ok(&apply).await;
+    assert!(!applied.contains("a failed deletion"), "{applied}");
     cluster.finish().await;
 }

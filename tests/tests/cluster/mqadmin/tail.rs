@@ -34,7 +34,7 @@ fn sorted(mut bodies: Vec<String>) -> Vec<String> {
 }
 
 fn follow(cluster: &Cluster, flags: &str) -> Running {
-    Running::start(&format!("printMsg --follow {flags} -n {}", cluster.nameservers[0].address))
+    Running::start(&format!("printMsg -f {flags} -n {}", cluster.nameservers[0].address))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,6 +62,21 @@ async fn the_last_messages_are_the_end_of_an_export() {
         &shell.exits(1, "printMsg -t orders --last 3 -a broker-a -i 9").await,
         "no such queue",
     );
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn last_messages_that_are_too_large_to_hold_are_printed_all_the_same() {
+    let cluster = Cluster::of(1).start().await;
+    let shell = Shell(&cluster);
+    cluster.topic("orders", 1).await;
+    let large: Vec<_> = bodies(0..14).iter().map(|number| number.repeat(750_000)).collect();
+    let file = shell.file("lines", large.join("\n"));
+    shell.ok(&format!("importMessages -t orders -f {file}")).await;
+
+    assert!(printed(&shell, "-t orders --last 12").await == large[2..]);
+    assert_eq!(shell.ok("printMsg -t orders --last 12 -d false").await.lines().count(), 12);
+    assert_eq!(printed(&shell, "-t orders --last 1 -f true").await.len(), 1, "RocketMQ's flag");
     cluster.finish().await;
 }
 

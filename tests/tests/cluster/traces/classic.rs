@@ -7,6 +7,7 @@ use tests::cluster::CATCH_UP;
 use tests::{Cluster, eventually};
 
 use super::{INVISIBLE, TOPIC, Timeline, consumer, producer, receive, traced_topic};
+use crate::delivery::admin;
 use crate::remoting::messages::records;
 use crate::remoting::{commit, heartbeat, open_served, pull, send, send_back, ticket};
 
@@ -66,9 +67,12 @@ async fn the_traces_of_clients_join_the_timeline_of_their_own_topic_alone() {
     traced_topic(&cluster, "").await;
     let mut client = open_served(cluster.nameservers[0].address).await;
     client.ok(send(TOPIC, "x").with("i", "UNIQ_KEY\u{1}ID\u{2}KEYS\u{1}shared")).await;
+    client.ok(heartbeat("reader")).await;
 
     let lines = "SubBefore|9|r|billing|q|ID|0|shared;SubAfter|q|ID|12|false|shared|2|21|billing;\
-                 SubBefore|9|r|strangers|q|FOREIGN|0|shared;Pub;;";
+                 SubBefore|9|r|billing|q|FOREIGN|0|shared;Pub;;\
+                 SubBefore|9|r|strangers|p|ID|0|shared;SubAfter|p|ID|12|false|shared|2;\
+                 Pub|9|r|strangers|their-orders|ID||shared;Pub|9|r|shop|orders|ID||shared;";
     let body = lines.replace('|', "\u{1}").replace(';', "\u{2}");
     let keys = "UNIQ_KEY\u{1}TRACE\u{2}KEYS\u{1}ID FOREIGN shared";
     client.ok(send("RMQ_SYS_TRACE_TOPIC", &body).with("i", keys)).await;
@@ -77,8 +81,36 @@ async fn the_traces_of_clients_join_the_timeline_of_their_own_topic_alone() {
         let timeline = Timeline::of(&cluster, selector).await;
         assert_eq!(timeline.steps("billing"), ["CLIENT_CONSUMING 1", "CLIENT_CONSUMED"]);
         assert_eq!(timeline.all("CLIENT_CONSUMED")[0]["detail"], "EXCEPTION");
+        assert_eq!(timeline.steps("shop"), ["CLIENT_SENT"]);
         assert_eq!(timeline.steps("strangers"), [""; 0]);
+        assert_eq!(timeline.steps(""), ["SENT"]);
     }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_was_only_looked_at_or_passed_does_not_look_consumed() {
+    let cluster = Cluster::of(1).start().await;
+    traced_topic(&cluster, "").await;
+    let mut client = open_served(cluster.nameservers[0].address).await;
+    client.ok(send(TOPIC, "x")).await;
+
+    admin(&cluster, &format!("consumeMessage -t {TOPIC} -g billing")).await;
+    client.ok(commit(1)).await;
+    client.call(pull(0).with("consumerGroup", "picky").with("subscription", "red")).await;
+    client.ok(pull(0).with("consumerGroup", "reader")).await;
+    for group in ["picky", "reader"] {
+        client.ok(commit(1).with("consumerGroup", group)).await;
+    }
+
+    let found = admin(&cluster, &format!("queryMsgById -t {TOPIC} -i ID")).await;
+    let tracks = found["messages"][0]["tracks"].as_array().expect("a list");
+    let mut states =
+        Vec::from_iter(tracks.iter().map(|it| format!("{} {}", it["group"], it["state"])));
+    states.sort();
+    let expected = r#""billing" "SKIPPED", "picky" "CONSUMED_BUT_FILTERED", "reader" "CONSUMED""#;
+    assert_eq!(states.join(", "), expected);
+    assert_eq!(Timeline::of(&cluster, "-i ID").await.steps("billing"), ["SKIPPED"]);
     cluster.finish().await;
 }
 

@@ -107,11 +107,10 @@ fn to_response(broker: &Broker, page: Lost) -> ReadLostMessagesResponse {
         }
     };
 
-    for (found, classic) in messages {
+    for (found, parts) in messages {
         let mut message = BrowsedMessage::default();
         message.stored = Some(stored(broker.name(), found));
-        message.flag = classic.flag;
-        message.reserved_properties = classic.properties;
+        parts.add_to(&mut message);
         response.messages.push(message);
     }
     response

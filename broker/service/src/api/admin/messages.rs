@@ -15,6 +15,7 @@ use super::queries::{end, most, stored};
 use crate::machine::dead_letters::ResendMessage;
 use crate::machine::{EntryKind, QuotaTarget, TimerId};
 use crate::operations::queries::{Browse, Pending};
+use crate::operations::send::Imports;
 use crate::operations::{Broker, MessageQuery};
 use crate::replica::Error;
 use crate::replica::error::store;
@@ -61,7 +62,7 @@ pub(super) async fn scan(
     response.next = page.next;
     response.marks_copies = true;
 
-    for (found, classic) in page.found {
+    for (found, mut parts) in page.found {
         let queue = Queue { topic: topic.clone(), id: found.queue };
         let kind = broker.view().read(|state| state.entry_kind(&queue, found.entry.offset));
         // An entry that has expired since it was read could pass for an original.
@@ -76,8 +77,8 @@ pub(super) async fn scan(
         };
         message.dead_letter = broker.dead_letters.dead_letter_info(&queue, found.entry.offset)?;
         message.stored = Some(stored(broker.name(), found));
-        message.flag = classic.flag;
-        message.reserved_properties = classic.properties;
+        parts.compressed.take_if(|_| !request.with_compressed);
+        parts.add_to(&mut message);
         response.messages.push(message);
     }
     Ok(response)
@@ -96,7 +97,11 @@ pub(super) async fn import(
             state.catalog.topics.id(&topic).is_some_and(|id| !state.tier.cold(id).is_empty())
         });
     } else {
-        response.stored = broker.send.import(&topic, import, &request.nonce, deadline()).await?;
+        let store =
+            broker.send.import(&topic, import, &request.nonce, request.skip_conflicts, deadline());
+        let Imports { stored, conflicts } = store.await?;
+        response.stored = stored;
+        response.conflicts = conflicts;
     }
 
     let quota = broker.view().read(|state| state.quota(&QuotaTarget::Topic(topic)));

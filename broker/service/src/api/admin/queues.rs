@@ -9,7 +9,7 @@ use proto::admin::{
 use proto::v2::Permission;
 use proto::{BrokerName, Timestamp, Topic};
 
-use crate::machine::{DeletionSubject, QueueCounts, State, Subscribe, TopicState};
+use crate::machine::{QueueCounts, State, Subscribe, TopicState};
 use crate::operations::Broker;
 use crate::replica::Error;
 
@@ -95,11 +95,12 @@ pub(super) async fn add_subscriptions(
         let topic = wire.topic.parse()?;
         let subscription = Subscribe { group, topic, since: Timestamp(wire.since_ms) };
 
-        let subject = DeletionSubject::Group(subscription.group.clone());
-        let deleted = broker.view().read(|state| state.catalog.missed_deletions.version(&subject));
-
-        // A broker group that has missed the deletion must not bring the consumer group back.
-        if wire.known_deletion.is_none_or(|known| known >= deleted) {
+        // A broker group that has missed a deletion must not bring the consumer group back.
+        let is_deleted = broker.view().read(|state| {
+            state.group(&subscription.group).is_none()
+                && state.catalog.tombstones.of_group(&subscription.group) > wire.since_ms
+        });
+        if wire.known_deletion.is_none() || !is_deleted {
             subscriptions.push(subscription);
         }
     }

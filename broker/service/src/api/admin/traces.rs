@@ -19,5 +19,8 @@ pub(super) async fn query(
         Wanted::Key(request.key)
     };
 
-    Box::pin(broker.traces.query(&topic, wanted, deadline())).await
+    let mut response = Box::pin(broker.traces.query(&topic, wanted, deadline())).await?;
+    let groups = broker.offsets.reading_groups(&topic);
+    response.reading_groups = groups.iter().map(ToString::to_string).collect();
+    Ok(response)
 }

@@ -2,7 +2,6 @@
 
 mod find_topic;
 pub mod groups;
-mod missed_deletions;
 mod options;
 mod put_queues;
 pub mod routes;

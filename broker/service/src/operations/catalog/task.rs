@@ -14,8 +14,7 @@ use proto::{BrokerName, ConsumerGroup, Timestamp, Topic};
 use tracing::debug;
 
 use super::CatalogOps;
-use crate::machine::base::level;
-use crate::machine::{DeletionSubject, State};
+use crate::machine::State;
 use crate::replica::View;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -29,8 +28,8 @@ struct Notice {
     host: BrokerName,
     topic: Topic,
     group: ConsumerGroup,
-    /// As in [`Subscription`]. A notice that was ignored is sent again when this changes.
-    known_deletion: Option<u64>,
+    /// As in [`Subscription`].
+    known_deletion: u64,
 }
 
 /// Runs until dropped, and works while this node leads. Each notice is sent once: sending it again
@@ -62,7 +61,7 @@ pub async fn run(
         let mut hosts = directory.groups();
         hosts.retain(|host| directory.group(host).is_some());
         let subscriptions = ops.view.read(State::subscriptions_version);
-        let version = (subscriptions, hosts, ops.view.missed_deletions_stamp());
+        let version = (subscriptions, hosts);
         if complete_at.as_ref() == Some(&version) {
             continue;
         }
@@ -83,9 +82,7 @@ fn notices(view: &View, own: &BrokerName) -> BTreeMap<Notice, Timestamp> {
             let group = state.catalog.groups.name(*group);
             let topic = state.catalog.topics.get(*topic);
             let since = subscription.since.unwrap_or_default();
-            let subject = DeletionSubject::Group(group.clone());
-            let known_deletion = (state.level() >= level::CATCH_UP)
-                .then(|| state.catalog.missed_deletions.version(&subject));
+            let known_deletion = state.catalog.tombstones.of_group(group);
 
             let others = topic.config().placement.iter().filter(|(host, _)| host != own);
             let notice = |host: &BrokerName| Notice {
@@ -111,7 +108,7 @@ async fn send(admin: &impl Admin, notices: &[(Notice, Timestamp)]) -> Vec<Notice
             let mut wire = Subscription::default();
             wire.topic = notice.topic.to_string();
             wire.group = notice.group.to_string();
-            wire.known_deletion = notice.known_deletion;
+            wire.known_deletion = Some(notice.known_deletion);
             wire.since_ms = since.0;
             add.subscriptions.push(wire);
         }

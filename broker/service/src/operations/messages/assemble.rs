@@ -14,7 +14,7 @@ use proto::{
     classic, v2,
 };
 
-use super::{MessageOps, request::ReceiveRequest, stored::StoredMessage};
+use super::{MessageOps, file_parts::FileParts, request::ReceiveRequest, stored::StoredMessage};
 use crate::machine::{Granted, MessageRef, QueueEntry, Transaction};
 use crate::replica::{Error, ResponseSize};
 
@@ -150,6 +150,24 @@ impl MessageOps {
         }
     }
 
+    /// Like [`Self::stored`], but decoded, for scans and exports.
+    pub(crate) fn with_file_parts(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        entry: &QueueEntry,
+        filter: &Filter,
+        size: &mut ResponseSize,
+    ) -> Result<Option<(v2::Message, FileParts)>, Error> {
+        let at = MessageRef::new(queue, entry);
+        let Some(bytes) = self.view.read_message(topic, at)? else { return Ok(None) };
+        let stored = StoredMessage { topic, at, bytes: &bytes };
+        let packed = self.pack_stored(stored, entry.visible, filter, Body::Decompressed, size)?;
+
+        let split = packed.map(|packed| FileParts::split(packed.bytes, &bytes)).transpose();
+        split.map_err(|error| stored.unreadable(error))
+    }
+
     /// Like [`Self::stored`], but decoded and unfiltered, for operators.
     pub(crate) fn decoded_message(
         &self,
@@ -181,14 +199,14 @@ impl MessageOps {
         topic: &Topic,
         position: LogOffset,
         len: u32,
-    ) -> Result<(v2::Message, classic::Classic), Error> {
+    ) -> Result<(v2::Message, FileParts), Error> {
         let stored = self.view.read_bytes(position, len)?;
         let show = || {
             let message = EncodedMessage::read(&stored)?;
             let body = if message.is_gzip() { Body::AsSent } else { Body::Decompressed };
             let size = &mut ResponseSize::unlimited();
             let packed = pack(&message, topic, Default::default(), crc32, body, size)?;
-            Ok(split_classic_part(classic::Message::decode(packed.ok_or(Malformed)?.bytes)?))
+            FileParts::split(packed.ok_or(Malformed)?.bytes, &stored)
         };
         show().map_err(|error: Malformed| Error::unreadable(position, len, &error))
     }
@@ -249,12 +267,6 @@ impl MessageOps {
             ..Default::default()
         }
     }
-}
-
-pub(crate) fn split_classic_part(message: classic::Message) -> (v2::Message, classic::Classic) {
-    let classic::Message { topic, user_properties, system_properties, body, classic } = message;
-    let system_properties = system_properties.map(Box::new);
-    (v2::Message { topic, user_properties, system_properties, body }, classic.unwrap_or_default())
 }
 
 /// The only digest that all official clients support. It is the largest cost of a delivery.

@@ -2,6 +2,7 @@
 //! several features share.
 
 pub mod assemble;
+mod file_parts;
 mod filter;
 mod interest;
 pub(crate) mod key_index;
@@ -9,7 +10,8 @@ pub mod request;
 mod retries;
 mod stored;
 
-pub(crate) use assemble::{Body, Packed, split_classic_part};
+pub(crate) use assemble::{Body, Packed};
+pub(crate) use file_parts::{FileParts, split_classic_part};
 pub(crate) use interest::{Interests, WantedBy};
 pub(crate) use key_index::{MORE_KEYS, id_hash};
 pub(crate) use request::{PROPOSAL_RESERVE, Pull, ReceiveRequest, Sent, id_of};

@@ -3,12 +3,14 @@
 use prost::Message as _;
 use proto::admin::{TraceEvent, TraceRecord};
 use proto::hop_rpc::ReadIndexRequest;
+use proto::internal::trace::TOOL_CLIENT_PREFIX;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::PullOps;
 use super::request::Pulled;
 use crate::machine::base::trace::{Event, Kind, Subject};
 use crate::operations::messages::Pull;
+use crate::operations::offsets::TOOLS_GROUP;
 use crate::replica::trace_buffer::GapCause;
 
 /// Bytes of the records in one round, for which pulls may be waiting. Further ones are dropped.
@@ -17,7 +19,7 @@ const MAX_ROUND_BYTES: usize = 1 << 20;
 impl PullOps {
     /// `began` is the offset that was requested.
     pub(super) fn trace_pull(&self, pull: &Pull, began: QueueOffset, pulled: &Pulled) {
-        if pulled.next <= began || !self.view.may_hold_traced(&pull.topic) {
+        if pulled.next <= began || !self.view.may_hold_traced(&pull.topic) || is_of_tool(pull) {
             return;
         }
 
@@ -73,6 +75,12 @@ impl PullOps {
             self.view.traces().add(event);
         }
     }
+}
+
+/// A tool that looks at a message does not consume it.
+fn is_of_tool(pull: &Pull) -> bool {
+    let client = pull.client.as_ref().map_or("", |client| client.as_str());
+    pull.group.as_str() == TOOLS_GROUP || client.starts_with(TOOL_CLIENT_PREFIX)
 }
 
 fn event_of(record: TraceRecord) -> Option<Event> {

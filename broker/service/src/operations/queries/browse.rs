@@ -7,9 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway_core::{remoting::gunzip, run_blocking};
-use prost::Message as _;
 use proto::admin::MessageCursor;
-use proto::classic::{self, Classic};
 use proto::v2::{self, Encoding};
 use proto::{Filter, QueueId, QueueOffset, TagFilter, Timestamp, Topic};
 use tokio::{sync::Semaphore, time::timeout_at};
@@ -17,7 +15,7 @@ use tokio::{sync::Semaphore, time::timeout_at};
 use super::QueryOps;
 use super::query::{Found, MAX_RESULTS, MessageQuery, RESPONSE_BYTES};
 use crate::machine::QueueEntry;
-use crate::operations::messages::{Body, split_classic_part};
+use crate::operations::messages::FileParts;
 use crate::replica::{Error, ResponseSize, View};
 
 /// A scan stops after this long, and returns where to continue.
@@ -48,7 +46,7 @@ pub(crate) struct Browse {
 
 #[derive(Default)]
 pub(crate) struct Page {
-    pub(crate) found: Vec<(Found, Classic)>,
+    pub(crate) found: Vec<(Found, FileParts)>,
     pub(crate) next: Option<MessageCursor>,
 }
 
@@ -163,12 +161,12 @@ impl QueryOps {
             heads.extend(advance(reader)?);
             let mut size = ResponseSize::unlimited();
             if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash))
-                && let Some((message, classic)) =
+                && let Some((message, parts)) =
                     view.fetching_blocking(|| self.read(request, queue, &entry, &mut size))?
                 && request.matches(&message)
             {
                 bytes += size.bytes();
-                page.found.push((Found { queue, entry, message }, classic));
+                page.found.push((Found { queue, entry, message }, parts));
             }
             let is_full =
                 page.found.len() >= request.max.min(MAX_RESULTS) || bytes >= RESPONSE_BYTES;
@@ -191,24 +189,9 @@ impl QueryOps {
         queue: QueueId,
         entry: &QueueEntry,
         size: &mut ResponseSize,
-    ) -> Result<Option<(v2::Message, Classic)>, Error> {
+    ) -> Result<Option<(v2::Message, FileParts)>, Error> {
         let filter = request.sql.as_ref().unwrap_or(&Filter::Tags(TagFilter::ALL));
-        self.read_with_classic(&request.topic, queue, entry, filter, size)
-    }
-
-    pub(super) fn read_with_classic(
-        &self,
-        topic: &Topic,
-        queue: QueueId,
-        entry: &QueueEntry,
-        filter: &Filter,
-        size: &mut ResponseSize,
-    ) -> Result<Option<(v2::Message, Classic)>, Error> {
-        let packed = self.messages.stored(topic, queue, entry, filter, Body::Decompressed, size)?;
-        let decoded = packed.map(|packed| classic::Message::decode(packed.bytes)).transpose();
-        let decoded =
-            decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))?;
-        Ok(decoded.map(split_classic_part))
+        self.messages.with_file_parts(&request.topic, queue, entry, filter, size)
     }
 
     fn queues_to_browse(&self, request: &Browse) -> Result<Vec<QueueId>, Error> {

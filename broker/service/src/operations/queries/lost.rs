@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use commitlog::position::LogOffset;
-use proto::classic::Classic;
+use proto::internal::trace;
 use proto::standby_rpc::Gap;
 use proto::{QueueId, QueueOffset, Timestamp, Topic, TransactionId, queues};
 use raft::internal::LostEntries;
@@ -12,6 +12,7 @@ use super::lost_queue::QueueScan;
 use super::query::{MAX_RESULTS, RESPONSE_BYTES};
 use super::{Found, QueryOps};
 use crate::machine::{QueueEntry, TimerId};
+use crate::operations::messages::FileParts;
 use crate::replica::Error;
 
 /// Timers of all topics that one read of the state examines.
@@ -19,9 +20,9 @@ const SCANNED_TIMERS: usize = 10_000;
 
 /// A page of what was lost.
 pub(crate) enum Lost {
-    Messages(Topic, Vec<(Found, Classic)>),
+    Messages(Topic, Vec<(Found, FileParts)>),
     /// A half message whose transaction has no outcome.
-    Unresolved(TransactionId, Topic, Box<(Found, Classic)>),
+    Unresolved(TransactionId, Topic, Box<(Found, FileParts)>),
     Gap(Topic, Gap),
 }
 
@@ -41,10 +42,10 @@ pub(super) type Sink<'a> = &'a mut dyn FnMut(Lost) -> ControlFlow<()>;
 
 impl QueryOps {
     /// Blocks. Retries and dead letters are left out: their messages were sent to another topic,
-    /// where they are either lost too, or are delivered again.
+    /// where they are either lost too, or are delivered again. Traces are no messages of an application.
     pub(crate) fn read_lost(&self, lost: LostEntries, sink: Sink<'_>) -> Result<(), Error> {
         let mut topics = self.view.topic_names();
-        topics.retain(|topic| !queues::is_internal(topic));
+        topics.retain(|topic| !queues::is_internal(topic) && *topic != trace::trace_topic());
         for topic in &topics {
             if self.lost_in_queues(topic, lost, sink)?.is_break()
                 || self.lost_timers(topic, lost, sink)?.is_break()
@@ -142,9 +143,9 @@ impl QueryOps {
         position: LogOffset,
         len: u32,
         visible: Timestamp,
-    ) -> Result<(Found, Classic), Error> {
-        let (message, classic) = self.messages.unqueued(topic, position, len)?;
+    ) -> Result<(Found, FileParts), Error> {
+        let (message, parts) = self.messages.unqueued(topic, position, len)?;
         let entry = QueueEntry { offset: QueueOffset(0), position, len, tag_hash: 0, visible };
-        Ok((Found { queue, entry, message }, classic))
+        Ok((Found { queue, entry, message }, parts))
     }
 }

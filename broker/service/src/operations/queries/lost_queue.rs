@@ -93,11 +93,11 @@ impl QueueScan<'_> {
 
             let mut size = ResponseSize::unlimited();
             let message = self.ops.view.fetching_blocking(|| {
-                self.ops.read_with_classic(self.topic, self.queue, &entry, &all, &mut size)
+                self.ops.messages.with_file_parts(self.topic, self.queue, &entry, &all, &mut size)
             });
             match message {
-                Ok(Some((message, classic))) => {
-                    found.push((Found { queue: self.queue, entry, message }, classic));
+                Ok(Some((message, parts))) => {
+                    found.push((Found { queue: self.queue, entry, message }, parts));
                 }
                 failed if found.is_empty() => {
                     return self.gap(entry.offset..unread.start, failed.err().as_ref());

@@ -1,6 +1,7 @@
 //! Stores messages from a file, with the ids and properties that they had elsewhere.
 
 use std::collections::BTreeMap;
+use std::slice;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -10,9 +11,9 @@ use proto::message::{self, Rules};
 use proto::v2::{self, MessageType};
 use proto::{InvalidMessage, QueueId, Topic, classic, internal::import, queues};
 
-use super::SendOps;
-use super::submission::{Incoming, Source, Submission, lite_topic_of};
+use super::submission::{Incoming, Receipt, Source, Submission, lite_topic_of};
 use super::target::{Target, priority_queue};
+use super::{SendOps, Waiting};
 use crate::machine::{LiteRejection, Rejection};
 use crate::operations::messages::split_classic_part;
 use crate::replica::{Error, LiteError};
@@ -26,6 +27,22 @@ struct Imported {
     queue: Option<QueueId>,
     message: v2::Message,
     bytes: Bytes,
+}
+
+/// What has become of the messages of one request.
+#[derive(Default)]
+pub(crate) struct Imports {
+    /// Without those whose keys the topic has.
+    pub(crate) stored: u32,
+    /// The positions of those that the topic has refused, because it knows their keys.
+    pub(crate) conflicts: Vec<u32>,
+}
+
+impl Imports {
+    fn count(&mut self, receipts: &[Receipt]) {
+        let stored = receipts.iter().filter(|receipt| receipt.repeat.is_none()).count();
+        self.stored += u32::try_from(stored).expect("an import is bounded");
+    }
 }
 
 impl Import {
@@ -92,7 +109,7 @@ impl SendOps {
         target.check_writable()?;
         let Target { topic, config, .. } = target;
 
-        let only = std::slice::from_ref(message);
+        let only = slice::from_ref(message);
         // A body may be as large as either protocol allows.
         let grpc = self.replica.tunables().rules;
         let max_body = grpc.max_body.max(self.replica.classic_settings.max_message_size);
@@ -109,15 +126,15 @@ impl SendOps {
     }
 
     /// Stores the messages of each queue or lite topic with one command, in order. A repetition with
-    /// the same nonce stores only those that are missing. Returns the number of messages, without
-    /// those whose keys the topic has.
+    /// the same nonce stores only those that are missing.
     pub(crate) async fn import(
         &self,
         topic: &Topic,
         Import(messages): Import,
         nonce: &[u8],
+        skip_conflicts: bool,
         deadline: Instant,
-    ) -> Result<u32, Error> {
+    ) -> Result<Imports, Error> {
         let nonce = nonce.try_into().map(u128::from_be_bytes);
         let nonce =
             nonce.map_err(|_| Error::BadSetting { field: "nonce", why: "must be 16 bytes" })?;
@@ -130,28 +147,61 @@ impl SendOps {
         let target = self.target(topic)?;
         target.check_writable()?;
 
-        let mut by_queue = BTreeMap::<_, (Vec<v2::Message>, Vec<_>)>::new();
-        for Imported { position, queue, message, bytes } in messages {
-            let Some(queue) = queue else { continue };
-            let lite_topic = lite_topic_of(&message).map(str::to_owned);
-            let (decoded, encoded) = by_queue.entry((queue, lite_topic)).or_default();
-            decoded.push(message);
-            encoded.push((bytes, nonce.wrapping_add(position.into())));
+        let mut by_queue = BTreeMap::<_, Vec<Imported>>::new();
+        for imported in messages {
+            let Some(queue) = imported.queue else { continue };
+            let lite_topic = lite_topic_of(&imported.message).map(str::to_owned);
+            by_queue.entry((queue, lite_topic)).or_default().push(imported);
         }
 
-        let mut messages = Vec::new();
-        for ((queue, _), (decoded, encoded)) in by_queue {
-            let kind = self.kind_of(&decoded, None)?;
-            for (message, (bytes, send_id)) in decoded.iter().zip(encoded) {
-                messages.push(Incoming::new(queue, kind.clone(), message, bytes, Some(send_id)));
+        let batches = by_queue.values().map(|batch| self.import_submission(&target, batch, nonce));
+        let batches = batches.collect::<Result<Vec<_>, _>>()?.into_iter().map(Ok).collect();
+        let results = self.store(batches, Waiting::Allowed, deadline).await;
+
+        let mut imports = Imports::default();
+        let mut refused = Vec::new();
+        for (batch, result) in by_queue.values().zip(results) {
+            match result {
+                Err(Error::KeyConflict { .. }) if skip_conflicts => refused.extend(batch),
+                result => imports.count(&result?),
             }
         }
 
-        let submission =
-            Submission { target: &target, source: Source::Import, client: None, messages };
-        let receipts = self.store_one(submission, deadline).await?;
+        // A conflict refuses its whole command, so those messages now get one each.
+        let alone = |imported| self.import_submission(&target, slice::from_ref(imported), nonce);
+        let singles = refused.iter().copied().map(alone).collect();
+        let results = self.store(singles, Waiting::Allowed, deadline).await;
+        for (imported, result) in refused.iter().zip(results) {
+            match result {
+                Err(Error::KeyConflict { .. }) => imports.conflicts.push(imported.position),
+                result => imports.count(&result?),
+            }
+        }
+        Ok(imports)
+    }
 
-        let stored = receipts.iter().filter(|receipt| receipt.repeat.is_none()).count();
-        Ok(u32::try_from(stored).expect("an import is bounded"))
+    /// `batch` has messages of one queue or lite topic in this broker group.
+    fn import_submission<'a>(
+        &self,
+        target: &'a Target,
+        batch: &[Imported],
+        nonce: u128,
+    ) -> Result<Submission<'a>, Error> {
+        let decoded: Vec<_> = batch.iter().map(|imported| imported.message.clone()).collect();
+        let kind = self.kind_of(&decoded, None)?;
+
+        let mut messages = Vec::with_capacity(batch.len());
+        for Imported { position, queue, message, bytes } in batch {
+            let queue = queue.expect("it is for this broker group");
+            let send_id = nonce.wrapping_add((*position).into());
+            messages.push(Incoming::new(
+                queue,
+                kind.clone(),
+                message,
+                bytes.clone(),
+                Some(send_id),
+            ));
+        }
+        Ok(Submission { target, source: Source::Import, client: None, messages })
     }
 }

@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use proto::admin::Deduplication;
+
 use super::SendOps;
 use super::submission::{Dedup, Kind, Source, Submission};
 use super::target::{Target, own_queue};
@@ -144,7 +146,35 @@ impl SendOps {
         Ok(())
     }
 
-    /// Refuses a send for which the other broker groups were not asked, or have another body.
+    /// An application that sends a delayed message again, with a new id and the same delay, repeats
+    /// it. Such a message gets the digest of the first, so that it is no conflict.
+    pub(super) fn match_delays(&self, submission: &mut Submission<'_>) -> Result<(), Error> {
+        let Submission { target, source, .. } = *submission;
+        let Some(rule) = target.deduplication().and_then(Deduplication::rule) else {
+            return Ok(());
+        };
+
+        for incoming in submission.messages.iter_mut().filter(|it| it.kind == Kind::Delayed) {
+            let Some(Dedup { key, earlier, .. }) = incoming.dedup.as_deref_mut() else { continue };
+            let is_import = source == Source::Import;
+            let now = self.view.now();
+            let own = self.view.read(|state| state.find_repeat(&target.topic, key, is_import, now));
+
+            let first = match own.map_err(|error| store(&error))? {
+                KeyLookup::Repeat(record) => Some(record),
+                _ => earlier.as_ref().map(|earlier| earlier.record.clone()),
+            };
+            let Some(first) = first else { continue };
+
+            let content = rule.content_under_id(&incoming.message.bytes, &first.message_id);
+            if let Some(digests) = first.digests.as_ref().filter(|it| Some(it.content) == content) {
+                key.digests.content = digests.content;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a send for which the other broker groups were not asked, or have other content.
     pub(super) fn check_other_groups(&self, submission: &Submission<'_>) -> Result<(), Error> {
         for dedup in submission.keys() {
             if dedup.must_ask {
@@ -152,7 +182,7 @@ impl SendOps {
             }
             if let Some(EarlierKey { record, .. }) = &dedup.earlier
                 && submission.target.refuses_conflicts()
-                && !record.has_body_of(&dedup.key)
+                && record.conflicts_with(&dedup.key, submission.target.level)
             {
                 return Err(self.conflict(submission.target, &dedup.key));
             }

@@ -29,6 +29,7 @@ mod target;
 mod trace;
 
 pub(crate) use destination::Destination;
+pub(crate) use import::Imports;
 pub(crate) use response::{SendOutcome, StoredSend};
 pub(crate) use round::QueueSends;
 pub(crate) use sequence::Waiting;

@@ -86,13 +86,13 @@ impl SendOps {
         if let Some(earlier) = stored_elsewhere(draft.target, incoming) {
             let repeat = Repeat {
                 first_message_id: String::from_utf8_lossy(&earlier.record.message_id).into_owned(),
-                has_other_body: !earlier.record.has_body_of(key()),
+                is_conflict: earlier.record.conflicts_with(key(), draft.target.level),
                 elsewhere: Some((earlier.broker.clone(), earlier.ticket)),
             };
             return Ok(Receipt { location: earlier.record.location, repeat: Some(repeat.into()) });
         }
 
-        let StoredOnce { location, first_message_id, has_other_body } =
+        let StoredOnce { location, first_message_id, is_conflict } =
             stored.next().expect("one result for each proposed message");
         let Some(first_message_id) = first_message_id else {
             return Ok(Receipt { location, repeat: None });
@@ -100,7 +100,7 @@ impl SendOps {
 
         self.confirm_repeat(draft.target, draft.source, key())?;
         let first_message_id = String::from_utf8_lossy(&first_message_id).into_owned();
-        let repeat = Repeat { first_message_id, has_other_body, elsewhere: None };
+        let repeat = Repeat { first_message_id, is_conflict, elsewhere: None };
         Ok(Receipt { location, repeat: Some(repeat.into()) })
     }
 
@@ -120,7 +120,7 @@ impl SendOps {
         for (incoming, receipt) in draft.messages.iter().zip(receipts) {
             let Ok(receipt) = receipt else { continue };
             if let Some(repeat) = &receipt.repeat {
-                metrics.placement.repeated(topic, repeat.has_other_body);
+                metrics.placement.repeated(topic, repeat.is_conflict);
                 continue;
             }
 

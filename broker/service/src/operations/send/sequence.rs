@@ -49,6 +49,7 @@ impl SendOps {
         if waiting == Waiting::Allowed && submissions.iter().flatten().any(Submission::must_ask) {
             Box::pin(self.ask_other_groups(&mut submissions, deadline)).await;
         }
+        check_each(&mut submissions, |submission| self.match_delays(submission));
         check_each(&mut submissions, |submission| self.check_other_groups(submission));
 
         // 3. Quota. It follows the keys, so that a send which is redirected is charged once.

@@ -92,7 +92,7 @@ pub(super) struct Receipt {
 
 pub(super) struct Repeat {
     pub(super) first_message_id: String,
-    pub(super) has_other_body: bool,
+    pub(super) is_conflict: bool,
     /// If another broker group has the first message: that group, and the message's ticket there.
     pub(super) elsewhere: Option<(BrokerName, u64)>,
 }

@@ -96,7 +96,7 @@ fn add_receipt(event: &mut Event, receipt: &Receipt) {
     if let Some(repeat) = &receipt.repeat {
         event.kind = Kind::Repeated;
         sent.first_message_id.clone_from(&repeat.first_message_id);
-        if repeat.has_other_body {
+        if repeat.is_conflict {
             event.detail = "its content differs from the first message's";
         }
         return;

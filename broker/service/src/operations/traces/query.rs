@@ -4,7 +4,7 @@
 //! that hold it. The access point merges the results of all broker groups into the timeline.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use proto::admin::{QueryTracesResponse, TraceEvent, TraceRecord};
@@ -131,9 +131,11 @@ impl Search<'_> {
             let event = record.event.as_ref();
             event.is_some_and(|event| event.message_id == id || event.first_message_id == id)
         };
-        for found in self.find(&trace::trace_topic(), MessageQuery::Key(id.to_owned()), 0).await? {
-            records.extend(records_of(&found, self.topic).into_iter().filter(is_about));
-            self.events.extend(client_events(&found).filter(|event| event.message_id == id));
+        for key in BTreeSet::from([id.to_owned(), trace::id_key(id)]) {
+            for found in self.find(&trace::trace_topic(), MessageQuery::Key(key), 0).await? {
+                records.extend(records_of(&found, self.topic).into_iter().filter(is_about));
+                self.events.extend(client_events(&found).filter(|event| event.message_id == id));
+            }
         }
 
         let entries = entries_of(&records, id);

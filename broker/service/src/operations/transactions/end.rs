@@ -78,8 +78,8 @@ impl TransactionOps {
         match outcome {
             Outcome::TransactionEnded { repeated: true } => return Ok(()),
             Outcome::TransactionEnded { repeated: false } => {}
-            Outcome::CommittedRepeat { has_other_body } => {
-                metrics.placement.repeated(&half.topic, has_other_body);
+            Outcome::CommittedRepeat { is_conflict } => {
+                metrics.placement.repeated(&half.topic, is_conflict);
             }
             other => unexpected(&other),
         }

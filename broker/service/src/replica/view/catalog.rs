@@ -2,13 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use proto::{ConsumerGroup, users::Record};
+use proto::{ConsumerGroup, Timestamp, users::Record};
 use tokio::sync::{broadcast, watch};
 
 use super::log::View;
-use crate::machine::{
-    DeletionSubject, GroupConfig, MissedDeletion, Quota, QuotaTarget, SettingKey, State,
-};
+use crate::machine::{GroupConfig, Quota, QuotaTarget, SettingKey, State};
 use crate::replica::signals::dispatch::UsersHook;
 
 fn records(state: &State) -> Vec<Arc<Record>> {
@@ -104,10 +102,14 @@ impl View {
         quotas
     }
 
-    pub(crate) fn missed_deletions(&self) -> Vec<(DeletionSubject, MissedDeletion)> {
+    /// When each subscription began. That is 0 if a release without such times has stored it.
+    pub(crate) fn subscription_times(&self) -> Vec<(ConsumerGroup, Timestamp)> {
         self.list(
-            |state| state.catalog.missed_deletions.by_subject(),
-            |_, subject, deletion| [(subject.clone(), *deletion)],
+            |state| state.subscriptions.by_key(),
+            |state, (group, _), subscription| {
+                let group = state.catalog.groups.name(*group).clone();
+                [(group, subscription.since.unwrap_or_default())]
+            },
         )
     }
 

@@ -48,17 +48,8 @@ impl View {
         let tombstones =
             self.list(|state| state.catalog.tombstones.by_name(), |_, _, version| [*version]);
 
-        let terms =
-            [routes, retentions, attributes, tombstones, vec![self.missed_deletions_stamp()]];
+        let terms = [routes, retentions, attributes, tombstones];
         terms.into_iter().flatten().fold(groups_stamp, u64::wrapping_add)
-    }
-
-    pub(crate) fn missed_deletions_stamp(&self) -> u64 {
-        let versions = self.list(
-            |state| state.catalog.missed_deletions.by_subject(),
-            |_, _, deletion| [deletion.version],
-        );
-        versions.into_iter().fold(0, u64::wrapping_add)
     }
 }
 

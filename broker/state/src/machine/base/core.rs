@@ -75,6 +75,11 @@ impl Core {
     /// Counts messages that are stored for a producer.
     pub(crate) fn count_sent(&mut self, messages: u64) {
         self.sent_messages += messages;
+        self.count_served(messages);
+    }
+
+    /// Counts messages that show that this region has served, but that are no loss in a failover.
+    pub(crate) fn count_served(&mut self, messages: u64) {
         if self.level >= level::SEND_TOTAL {
             self.send_total.count += messages;
             self.send_total.last = self.stamp;

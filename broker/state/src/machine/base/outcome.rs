@@ -99,7 +99,7 @@ pub enum Outcome {
         repeated: bool,
     },
     /// Result of an `EndTransaction` that committed a repeat, which was not enqueued.
-    CommittedRepeat { has_other_body: bool },
+    CommittedRepeat { is_conflict: bool },
     /// Result of `CheckTransactions`.
     TransactionsChecked {
         /// Checks that were recorded.
@@ -188,13 +188,13 @@ pub struct StoredOnce {
     pub location: Location,
     /// Set if the message is a repeat, and was not stored.
     pub first_message_id: Option<bytes::Bytes>,
-    pub has_other_body: bool,
+    pub is_conflict: bool,
 }
 
 impl StoredOnce {
     /// The result for a message that is no repeat.
     pub(crate) fn new(location: Location) -> Self {
-        Self { location, first_message_id: None, has_other_body: false }
+        Self { location, first_message_id: None, is_conflict: false }
     }
 }
 
@@ -327,7 +327,7 @@ pub enum Rejection {
     TooManyKeys { max: u64 },
     #[error("the key belongs to a transaction that is not resolved yet")]
     KeyInTransaction,
-    #[error("message {position} has a known key and another body")]
+    #[error("message {position} has a known key and other content")]
     KeyConflict { position: usize },
     #[error("the users of this cluster exceed {max_bytes} bytes")]
     TooManyUsers { max_bytes: usize },

@@ -1,8 +1,6 @@
 //! The deletions that an operator requested for the whole cluster, and that some broker group missed.
 //!
-//! A tombstone cannot serve for this, because the removal of a topic from one broker group leaves
-//! one too. A broker group also keeps the record of a deletion that it has decided not to follow, so
-//! that it decides only once.
+//! Only release 0.1.4 records them. Its log entries and its state must still give the same digest.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +20,6 @@ pub struct MissedDeletions(BTreeMap<DeletionSubject, MissedDeletion>);
 impl MissedDeletions {
     pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
         missed_deletion::load(kv).map(Self)
-    }
-
-    pub fn by_subject(&self) -> &BTreeMap<DeletionSubject, MissedDeletion> {
-        &self.0
     }
 
     /// 0 if there is none.

@@ -3,6 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::ConsumerGroup;
+use proto::admin::{LimitedKind, Tombstone};
+
 use super::keys::tombstone::{self, Kind};
 use crate::machine::base::{Core, DigestHasher, level};
 use crate::store::{self, Kv};
@@ -27,6 +30,28 @@ impl Tombstones {
     /// 0 if there is none.
     pub(super) fn version(&self, kind: Kind, name: &str) -> u64 {
         self.by_name.get(&(kind, name.to_owned())).copied().unwrap_or(0)
+    }
+
+    /// 0 if there is none.
+    pub fn of_group(&self, group: &ConsumerGroup) -> u64 {
+        self.version(Kind::Group, group.as_str())
+    }
+
+    /// Those of topics and consumer groups.
+    pub fn of_specs(&self) -> Vec<Tombstone> {
+        let mut all = Vec::new();
+        for ((kind, name), version) in &self.by_name {
+            let mut tombstone = Tombstone::default();
+            tombstone.set_kind(match kind {
+                Kind::Topic => LimitedKind::Topic,
+                Kind::Group => LimitedKind::Group,
+                Kind::TopicQuota | Kind::GroupQuota | Kind::ClientQuota => continue,
+            });
+            tombstone.name.clone_from(name);
+            tombstone.version = *version;
+            all.push(tombstone);
+        }
+        all
     }
 
     pub fn by_name(&self) -> &BTreeMap<(Kind, String), u64> {

@@ -1,5 +1,5 @@
 //! Applies `RecordDeletion`: follows a deletion that this broker group has missed, if that deletes
-//! nothing newer than the operator's request.
+//! nothing newer than the operator's request. Only release 0.1.4 proposes the command.
 
 use proto::{QueueId, QueueOffset, Timestamp};
 
@@ -28,8 +28,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    #[doc(hidden)]
-    pub fn has_subject(&self, subject: &DeletionSubject) -> bool {
+    fn has_subject(&self, subject: &DeletionSubject) -> bool {
         match subject {
             DeletionSubject::Topic(topic) => self.catalog.topics.id(topic).is_some(),
             DeletionSubject::Group(group) => self.catalog.groups.id(group).is_some(),

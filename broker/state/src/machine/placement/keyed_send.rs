@@ -49,6 +49,7 @@ impl State {
         topic: TopicId,
         c: &KeyedSend,
     ) -> Result<Option<Vec<Sighting>>, store::Error> {
+        let level = self.core.level;
         let reinstates = c.mode == KeyMode::Reinstate;
         let commit_decides = matches!(c.send, Sends::Half(_)) && !self.refuses_conflicts(topic);
         let mut new_positions = HashMap::with_capacity(c.keys.len().saturating_sub(1));
@@ -63,12 +64,12 @@ impl State {
                 (KeyLookup::InTransaction(_), _) if commit_decides => Sighting::New,
                 (KeyLookup::InTransaction(_), _) => return Ok(None),
                 (KeyLookup::Repeat(record), _) => {
-                    Sighting::Known { has_other_body: !record.has_body_of(key), record }
+                    Sighting::Known { is_conflict: record.conflicts_with(key, level), record }
                 }
                 (KeyLookup::New, Some(first)) => Sighting::Repeats {
                     first,
                     message_id: c.keys[first].message_id.clone(),
-                    has_other_body: c.keys[first].digests.body != key.digests.body,
+                    is_conflict: key.conflicts_with(&c.keys[first].digests, level),
                 },
                 (KeyLookup::New, None) => {
                     // Nothing follows the last message, so a lone one allocates no table.
@@ -96,15 +97,16 @@ impl State {
         if !self.refuses_conflicts(topic) {
             return Ok(());
         }
-        if let Some(position) = sightings.iter().position(Sighting::has_other_body) {
+        if let Some(position) = sightings.iter().position(Sighting::is_conflict) {
             return Err(Rejection::KeyConflict { position });
         }
 
         // A classic commit has no response that could report a conflict. So the open transactions
-        // of a key all have one body, and another body waits until they have ended.
+        // of a key all have one content, and other content waits until they have ended.
         for key in keys {
             let open = self.transactions.keys.with_key(topic, key).next();
-            if open.is_some_and(|(_, half)| half.key.digests.body != key.digests.body) {
+            if open.is_some_and(|(_, half)| key.conflicts_with(&half.key.digests, self.core.level))
+            {
                 return Err(Rejection::KeyInTransaction);
             }
         }
@@ -157,8 +159,8 @@ impl State {
         };
 
         // A retry of a recalled or purged message is marked by now, so those need not count here.
-        let (is_known, has_other_body) = match self.look_up_key(topic, &key, true, at.stamp)? {
-            KeyLookup::Repeat(record) => (true, !record.has_body_of(&key)),
+        let (is_known, is_conflict) = match self.look_up_key(topic, &key, true, at.stamp)? {
+            KeyLookup::Repeat(record) => (true, record.conflicts_with(&key, self.core.level)),
             KeyLookup::New => (false, false),
             KeyLookup::InTransaction(older) => {
                 // That one is of feature level 9. With a key, its own commit finds this message.
@@ -168,10 +170,10 @@ impl State {
             }
         };
         // The topic began to refuse conflicts after this send, and it is too late for an error.
-        let is_unreported_conflict = has_other_body && self.refuses_conflicts(topic);
+        let is_unreported_conflict = is_conflict && self.refuses_conflicts(topic);
         if is_repeat || (is_known && !is_unreported_conflict) {
             self.transaction_applier().discard(c.transaction, &half);
-            return Ok(Outcome::CommittedRepeat { has_other_body });
+            return Ok(Outcome::CommittedRepeat { is_conflict });
         }
 
         let location = self.transaction_applier().make_visible(at, &half);

@@ -15,7 +15,7 @@ use crate::store::{Family, Kv as _};
 
 const DUE_MS: u64 = START_MS + 5000;
 const COMMITTED: Outcome = Outcome::TransactionEnded { repeated: false };
-const DROPPED: Outcome = Outcome::CommittedRepeat { has_other_body: false };
+const DROPPED: Outcome = Outcome::CommittedRepeat { is_conflict: false };
 
 fn upgrade(script: &mut Script) {
     script.execute(Command::RaiseLevel(RaiseLevel { level: level::EXACT_KEYS }));

@@ -71,13 +71,10 @@ impl State {
                 Sighting::Repeats {
                     first,
                     message_id: keys[first].message_id.clone(),
-                    has_other_body: keys[first].body_checksum != key.body_checksum,
+                    is_conflict: keys[first].body_checksum != key.body_checksum,
                 }
             } else if let Some(record) = self.queues.key_windows.find(topic, key.key, since)? {
-                Sighting::Known {
-                    has_other_body: record.body_checksum != key.body_checksum,
-                    record,
-                }
+                Sighting::Known { is_conflict: record.body_checksum != key.body_checksum, record }
             } else {
                 Sighting::New
             });

@@ -15,13 +15,13 @@ pub(super) enum Sighting {
     /// It repeats a message in the window.
     Known {
         record: KeyRecord,
-        has_other_body: bool,
+        is_conflict: bool,
     },
     /// It repeats the message at the position `first` of the same command, which has this id.
     Repeats {
         first: usize,
         message_id: Bytes,
-        has_other_body: bool,
+        is_conflict: bool,
     },
 }
 
@@ -30,12 +30,10 @@ impl Sighting {
         matches!(self, Self::New)
     }
 
-    pub(super) fn has_other_body(&self) -> bool {
+    pub(super) fn is_conflict(&self) -> bool {
         match self {
             Self::New => false,
-            Self::Known { has_other_body, .. } | Self::Repeats { has_other_body, .. } => {
-                *has_other_body
-            }
+            Self::Known { is_conflict, .. } | Self::Repeats { is_conflict, .. } => *is_conflict,
         }
     }
 
@@ -51,7 +49,7 @@ impl Sighting {
         };
 
         let first_message_id = Some(message_id.clone());
-        Some(StoredOnce { location, first_message_id, has_other_body: self.has_other_body() })
+        Some(StoredOnce { location, first_message_id, is_conflict: self.is_conflict() })
     }
 }
 

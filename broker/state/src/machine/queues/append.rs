@@ -62,8 +62,10 @@ impl Queues {
 
         // No entry refers to a repeat, so only new messages keep the segment and wake consumers.
         if new_count > 0 {
-            if !is_broker_trace(core, c) {
+            if c.topic.as_str() != proto::internal::trace::TOPIC {
                 core.count_sent(new_count);
+            } else if !is_broker_trace(core, c) {
+                core.count_served(new_count);
             }
             // All messages are in one frame, and therefore in one segment.
             self.retained.add(topic, first_position, new_count, new_bytes);
@@ -140,9 +142,7 @@ impl Queues {
 /// A leader writes traces even while no client reaches it, so they must not show that its region has
 /// served. Unlike the traces of clients, they have no send id.
 fn is_broker_trace(core: &Core, append: &Append) -> bool {
-    append.topic.as_str() == proto::internal::trace::TOPIC
-        && core.level >= level::TRACES
-        && append.messages.iter().all(|message| message.dedupe.is_none())
+    core.level >= level::TRACES && append.messages.iter().all(|message| message.dedupe.is_none())
 }
 
 #[cfg(test)]

@@ -122,6 +122,7 @@ impl Export {
         query.tags = self.tags.clone().unwrap_or_default();
         query.key = self.key.clone().unwrap_or_default();
         let mut scan = Scan::begin(session, query, self.sql.clone()).await?;
+        scan.include_compressed();
 
         // A retry topic has only one reader, which receives its copies too.
         let leaves_out_copies = !self.include_resent && !queues::is_internal(topic);

@@ -28,6 +28,8 @@ use crate::{
 
 /// Batches that are checked at a time. They are stored one at a time, which keeps their order.
 const CONCURRENT_CHECKS: usize = 4;
+/// The conflicts whose lines are named. The others are counted.
+const MAX_NAMED_CONFLICTS: usize = 100;
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
@@ -69,6 +71,43 @@ struct Counts {
     batch_size: BatchSize,
 }
 
+#[derive(Default)]
+struct Outcome {
+    stored: u64,
+    conflicts: u64,
+    conflict_lines: Vec<u64>,
+}
+
+impl Outcome {
+    /// `lines` has the line of each message in the request.
+    fn add(&mut self, response: &ImportMessagesResponse, lines: &[u64]) {
+        self.stored += u64::from(response.stored);
+        self.conflicts += response.conflicts.len() as u64;
+
+        let named = response.conflicts.iter().filter_map(|position| lines.get(*position as usize));
+        self.conflict_lines.extend(named);
+        self.conflict_lines.truncate(MAX_NAMED_CONFLICTS);
+    }
+
+    fn report_conflicts(&self, report: Report) -> Report {
+        if self.conflicts == 0 {
+            return report;
+        }
+
+        let mut lines: Vec<_> = self.conflict_lines.iter().map(u64::to_string).collect();
+        if self.conflicts > lines.len() as u64 {
+            lines.push("...".to_owned());
+        }
+        let why = format!(
+            "{} not stored, because the topic knows their keys with other content: line {}",
+            self.conflicts,
+            lines.join(", ")
+        );
+        let report = report.field("conflicts", self.conflicts.into());
+        report.field("conflict_lines", json!(self.conflict_lines)).failing(why)
+    }
+}
+
 impl Import {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let name = self.file.display();
@@ -102,11 +141,12 @@ impl Import {
         }
         // Without known ids, a message that the file repeats is stored as often as it stands there.
         let skip_known = self.skip_existing && known > 0;
-        let stored = self.store(session, &file, format, skip_known, batch_size).await?;
+        let outcome = self.store(session, &file, format, skip_known, batch_size).await?;
+        let stored = outcome.stored;
         json["stored"] = stored.into();
         let mut line = format!("{stored} {what} imported into {topic}");
         let skipped = if self.skip_existing { known } else { 0 };
-        let repeats = messages.saturating_sub(skipped + stored);
+        let repeats = messages.saturating_sub(skipped + stored + outcome.conflicts);
         if skipped > 0 {
             line += &format!("; {skipped} were there already");
         }
@@ -118,7 +158,7 @@ impl Import {
         if empty_lines > 0 && format == Format::Lines {
             line += &format!("; {empty_lines} empty lines skipped");
         }
-        Ok(Report::new(json).line(line))
+        Ok(outcome.report_conflicts(Report::new(json).line(line)))
     }
 
     /// Validates every message, here and at its leader.
@@ -129,7 +169,7 @@ impl Import {
             bar.set_position(input.bytes_read());
             input.next_batch(BatchSize::MAX).transpose()
         });
-        let checks = stream::iter(batches).map_ok(|Batch { messages, place }| async move {
+        let checks = stream::iter(batches).map_ok(|Batch { messages, place, .. }| async move {
             let count = messages.len() as u64;
             let mut request = self.request();
             request.messages = messages;
@@ -152,7 +192,6 @@ impl Import {
         Ok(Counts { empty_lines: input.empty_lines(), ..counts? })
     }
 
-    /// Returns the number of stored messages.
     async fn store(
         &self,
         session: &Session,
@@ -160,16 +199,16 @@ impl Import {
         format: Format,
         skip_known: bool,
         mut batch_size: BatchSize,
-    ) -> Result<u64> {
+    ) -> Result<Outcome> {
         let mut input = Input::new(file, &self.topic, format, self.spread)?;
         let bar = progress::file_bar("importing", file.metadata()?.len());
-        let mut stored = 0;
+        let mut outcome = Outcome::default();
         let stopped =
             |stored| format!("stopped after {stored} messages; continue with --skipExisting");
         let mut next_start = Instant::now();
 
-        while let Some(Batch { messages, place }) =
-            input.next_batch(batch_size).with_context(|| stopped(stored))?
+        while let Some(Batch { messages, lines, place }) =
+            input.next_batch(batch_size).with_context(|| stopped(outcome.stored))?
         {
             sleep_until(next_start).await;
             let start = Instant::now();
@@ -177,16 +216,17 @@ impl Import {
             let mut request = self.request();
             request.messages = messages;
             request.skip_known = skip_known;
+            request.skip_conflicts = true;
             let response = call(session, request).await.context(place);
-            let response = response.with_context(|| stopped(stored))?;
+            let response = response.with_context(|| stopped(outcome.stored))?;
 
-            stored += u64::from(response.stored);
+            outcome.add(&response, &lines);
             next_start = start + pace::interval(response.stored, self.rate);
             batch_size = BatchSize::for_rate(self.rate).within_quota(&response);
             bar.set_position(input.bytes_read());
         }
         bar.finish_and_clear();
-        Ok(stored)
+        Ok(outcome)
     }
 
     fn request(&self) -> ImportMessagesRequest {

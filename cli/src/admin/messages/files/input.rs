@@ -23,6 +23,8 @@ use super::{
 const MAX_LINE_BYTES: usize = 2 * GRPC_BYTES;
 /// Larger than any body that a broker accepts, and small enough for a request.
 const MAX_MESSAGE_BYTES: usize = 20 << 20;
+/// A value takes many times its text in memory. A message's properties fit in far fewer.
+const MAX_JSON_VALUES: usize = 100_000;
 /// The lines from which the format is found.
 const EXAMINED_LINES: u64 = 10;
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -92,6 +94,10 @@ pub(super) fn detect(file: &File) -> Result<Format> {
         return Ok(Format::Lines);
     }
     let line = lines.line.trim_ascii();
+    if line.starts_with(b"{") {
+        check_values(line).with_context(|| format!("line {}", lines.number))?;
+    }
+
     let has_body =
         |object: &Map<_, _>| object.contains_key("body") || object.contains_key("body_base64");
     let doubt = match serde_json::from_slice::<Map<String, Value>>(line) {
@@ -117,15 +123,40 @@ fn check_plain(mut lines: Lines<'_>) -> Result<Format> {
     let first = lines.number;
     let has_inner_return = lines.line.trim_ascii().contains(&b'\r');
     while lines.number < EXAMINED_LINES && lines.advance()? {
-        let record = serde_json::from_slice::<Record>(&lines.line);
         ensure!(
-            !record.is_ok_and(|record| record.has_body()),
+            !parse(&lines.line).is_ok_and(|record| record.has_body()),
             "line {} is a line of exportMessages, but line {first} is not; {ADVICE}",
             lines.number
         );
     }
     ensure!(!has_inner_return || lines.number > first, "its lines end with CR alone; {ADVICE}");
     Ok(Format::Lines)
+}
+
+fn parse(line: &[u8]) -> Result<Record> {
+    check_values(line)?;
+    serde_json::from_slice(line).map_err(|error| anyhow!(reason(&error)))
+}
+
+/// Counts the commas outside of strings.
+fn check_values(line: &[u8]) -> Result<()> {
+    let mut values = 0;
+    let mut is_in_string = false;
+    let mut bytes = line.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b',' if !is_in_string => values += 1,
+            _ => {}
+        }
+        ensure!(
+            values < MAX_JSON_VALUES,
+            "it exceeds the limit of 100,000 JSON values; to send each line as a body, give \
+             --format lines"
+        );
+    }
+    Ok(())
 }
 
 /// Without the line, which is always 1 for the parser.
@@ -176,6 +207,8 @@ impl<'a> Lines<'a> {
 
 pub(super) struct Batch {
     pub(super) messages: Vec<ImportedMessage>,
+    /// The line of each message.
+    pub(super) lines: Vec<u64>,
     /// As `lines 1 to 9`.
     pub(super) place: String,
 }
@@ -215,6 +248,7 @@ impl<'a> Input<'a> {
     pub(super) fn next_batch(&mut self, size: BatchSize) -> Result<Option<Batch>> {
         let first = self.lines.number + 1;
         let mut messages = Vec::new();
+        let mut lines = Vec::new();
         let mut bytes = 0;
         while messages.len() < size.messages && bytes < size.bytes && self.lines.advance()? {
             if self.format == Format::Jsonl && self.lines.line.trim_ascii().is_empty() {
@@ -223,9 +257,10 @@ impl<'a> Input<'a> {
             let message = self.message().with_context(|| format!("line {}", self.lines.number))?;
             bytes += message.message.len();
             messages.push(message);
+            lines.push(self.lines.number);
         }
         let place = format!("lines {first} to {}", self.lines.number);
-        Ok((!messages.is_empty()).then_some(Batch { messages, place }))
+        Ok((!messages.is_empty()).then_some(Batch { messages, lines, place }))
     }
 
     fn message(&mut self) -> Result<ImportedMessage> {
@@ -233,8 +268,7 @@ impl<'a> Input<'a> {
         let message = match self.format {
             Format::Lines => plain_message(self.topic, self.next_id(), &self.lines.line),
             Format::Jsonl => {
-                let parsed = serde_json::from_slice(&self.lines.line);
-                let mut record: Record = parsed.map_err(|error| anyhow!(reason(&error)))?;
+                let mut record = parse(&self.lines.line)?;
                 imported.broker_name = std::mem::take(&mut record.broker);
                 imported.queue_id = record.queue.unwrap_or(0);
                 let id = if record.id.is_none() { self.next_id() } else { String::new() };

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proto::{
     Timestamp, Topic,
-    admin::BrowsedMessage,
+    admin::{BrowsedMessage, CompressedBody},
     classic::{Classic, Message},
     v2::{Encoding, SystemProperties},
 };
@@ -69,6 +69,29 @@ pub(crate) struct Record {
     body: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     body_base64: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    compressed: Option<Compressed>,
+}
+
+/// The body as its producer sent it.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Compressed {
+    /// As in [`CompressedBody`].
+    sys_flag: i32,
+    /// Shows whether somebody has edited the record's body.
+    body_crc32: u32,
+    base64: String,
+}
+
+impl Compressed {
+    fn of(stored: &CompressedBody, plain: &[u8]) -> Self {
+        Self {
+            sys_flag: stored.sys_flag,
+            body_crc32: crc32fast::hash(plain),
+            base64: STANDARD.encode(&stored.body),
+        }
+    }
 }
 
 impl Record {
@@ -78,6 +101,7 @@ impl Record {
         let is_plain = body::decompress(&mut message);
         let system = *message.system_properties.unwrap_or_default();
         let letter = browsed.dead_letter;
+        let compressed = browsed.compressed.map(|stored| Compressed::of(&stored, &message.body));
         let (body, body_base64) = match str::from_utf8(&message.body) {
             Ok(text) => (Some(text.to_owned()), None),
             Err(_) => (None, Some(STANDARD.encode(&message.body))),
@@ -107,6 +131,7 @@ impl Record {
             gzip: !is_plain,
             body,
             body_base64,
+            compressed,
         }
     }
 
@@ -116,12 +141,21 @@ impl Record {
 
     /// The message for `topic`. `id` is for a record that has none.
     pub(super) fn into_message(self, topic: &Topic, id: String) -> Result<Message> {
-        let body = match (self.body, self.body_base64) {
+        let mut body = match (self.body, self.body_base64) {
             (Some(text), None) => text.into_bytes(),
             (None, Some(text)) => STANDARD.decode(text).context("body_base64 is not Base64")?,
             _ => bail!("it must have either body or body_base64"),
         };
-        let encoding = if self.gzip { Encoding::Gzip } else { Encoding::Identity };
+
+        let mut is_gzip = self.gzip;
+        let mut compression = 0;
+        if let Some(stored) = self.compressed.filter(|it| it.body_crc32 == crc32fast::hash(&body)) {
+            body = STANDARD.decode(stored.base64).context("compressed.base64 is not Base64")?;
+            compression = stored.sys_flag;
+            is_gzip = compression == 0;
+        }
+
+        let encoding = if is_gzip { Encoding::Gzip } else { Encoding::Identity };
         let system = SystemProperties {
             message_id: self.id.unwrap_or(id),
             body_encoding: encoding.into(),
@@ -137,7 +171,7 @@ impl Record {
             ..SystemProperties::default()
         };
         let properties = self.reserved_properties.into_iter().collect();
-        let classic = Classic { flag: self.flag, properties, ..Classic::default() };
+        let classic = Classic { flag: self.flag, compression, properties, ..Classic::default() };
         Ok(Message {
             topic: Some(topic.to_resource()),
             user_properties: self.properties.into_iter().collect(),

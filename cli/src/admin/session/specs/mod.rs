@@ -64,6 +64,19 @@ pub(crate) async fn alter(
     session: &Session,
     request: AlterSpecRequest,
 ) -> Result<AlterSpecResponse, Failure> {
+    // An earlier release shows only in its response that it has ignored a setting.
+    let may_be_ignored =
+        |change: &TopicSpec| change.dedup_refuse_conflicts.is_some() || is_traced(change);
+    if !request.dry_run && request.topic.as_ref().is_some_and(may_be_ignored) {
+        let mut dry_run = request.clone();
+        dry_run.dry_run = true;
+        send(session, dry_run).await?;
+    }
+
+    send(session, request).await
+}
+
+async fn send(session: &Session, request: AlterSpecRequest) -> Result<AlterSpecResponse, Failure> {
     let call =
         session.call(request.clone(), |mut c, r| async move { if_served(c.alter_spec(r).await) });
     match Box::pin(call).await? {

@@ -31,6 +31,8 @@ use crate::{
 
 /// Errors that are listed.
 const MAX_ERRORS: usize = 20;
+/// Of one section, in all files together. A broker group holds 100,000 topics.
+const MAX_ENTRIES: usize = 100_000;
 const SECTIONS: [&str; 4] = ["topics", "consumer_groups", "quotas", "users"];
 
 /// Brokers create the others by themselves.
@@ -139,6 +141,12 @@ impl SectionReader<'_> {
         key: impl Fn(&str) -> K,
         parse: impl Fn(&str, &Node) -> Result<T>,
     ) -> Result<()> {
+        ensure!(
+            all.len() + section.entries()?.len() <= MAX_ENTRIES,
+            "line {}: too many entries; the limit is {MAX_ENTRIES} of one kind in a run",
+            section.line
+        );
+
         let file = self.path.display();
         for (name, line, node) in section.entries()? {
             let place = format!("{file}: line {line}");

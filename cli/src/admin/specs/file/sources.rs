@@ -1,14 +1,13 @@
 //! Finds and reads the files that `-f` names.
 
 use std::{
-    fs,
-    io::{self, Read as _},
+    fs, io,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result, ensure};
 
-use crate::text_file;
+use crate::yaml;
 
 /// Bounds a cycle of symbolic links.
 const MAX_DEPTH: usize = 16;
@@ -47,11 +46,9 @@ fn add_directory(directory: &Path, depth: usize, files: &mut Vec<PathBuf>) -> Re
 }
 
 /// `-` is standard input.
-pub(super) fn read(path: &Path) -> io::Result<String> {
-    if path.as_os_str() != "-" {
-        return text_file::read(path);
+pub(super) fn read(path: &Path) -> Result<String> {
+    if path.as_os_str() == "-" {
+        return yaml::read_text(io::stdin());
     }
-    let mut bytes = Vec::new();
-    io::stdin().read_to_end(&mut bytes)?;
-    Ok(text_file::decode(&bytes))
+    yaml::read_text(fs::File::open(path)?)
 }

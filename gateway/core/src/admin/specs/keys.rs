@@ -134,7 +134,7 @@ impl RouteChange<'_> {
         if settings.refuses_conflicts() && settings.rule() == Some(DedupRule::Id) {
             return Err(rejected(
                 "dedup_refuse_conflicts must be false with the dedup key id, under which a message \
-                 with another body is stored"
+                 with other content is stored"
                     .to_owned(),
             ));
         }

@@ -11,6 +11,7 @@ use proto::{
     users::Permission,
 };
 
+use super::leftovers::keepers;
 use crate::{
     Caller,
     admin::{Fanout, merge, merge::Responses},
@@ -29,11 +30,19 @@ impl Fanout {
         let mut all = Vec::new();
         for (name, topic) in &merged.topics {
             let brokers = brokers_where(catalogs, |broker, own| lacks_topic(broker, own, topic));
-            all.push(item(LimitedKind::Topic, name, brokers));
+            let mut lagging = item(LimitedKind::Topic, name, brokers);
+
+            // The removal of a topic from one broker group leaves a tombstone too.
+            if !lagging.broker_names.is_empty() {
+                lagging.kept_on = keepers(catalogs, LimitedKind::Topic, name);
+            }
+            all.push(lagging);
         }
         for (name, group) in &merged.groups {
             let brokers = brokers_where(catalogs, |_, own| lacks_settings(own, name, group));
-            all.push(item(LimitedKind::Group, name, brokers));
+            let mut lagging = item(LimitedKind::Group, name, brokers);
+            lagging.kept_on = keepers(catalogs, LimitedKind::Group, name);
+            all.push(lagging);
         }
 
         if caller.may(&Permission::cluster(Actions::GET)) {
@@ -43,7 +52,7 @@ impl Fanout {
             all.extend(lagging_quotas(catalogs, merged, &lists.succeeded));
         }
 
-        all.retain(|item| !item.broker_names.is_empty());
+        all.retain(|item| !item.broker_names.is_empty() || !item.kept_on.is_empty());
         Ok(all)
     }
 }

@@ -10,6 +10,7 @@ mod group;
 mod keys;
 mod lagging;
 mod layout;
+mod leftovers;
 mod order;
 mod read;
 mod released;
@@ -30,7 +31,7 @@ impl Fanout {
         request: AlterSpecRequest,
     ) -> Result<AlterSpecResponse, Error> {
         if request.missed_deletion.is_some() {
-            return Err(rejected("missed_deletion is only for brokers".to_owned()));
+            return Err(rejected("missed_deletion is not supported".to_owned()));
         }
 
         let mode =

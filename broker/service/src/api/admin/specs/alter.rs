@@ -1,11 +1,9 @@
 //! Converts the parts that a broker group is to store into its command.
 
-use proto::Timestamp;
 use proto::admin::{AlterSpecRequest, AlterSpecResponse, SpecParts};
 use proto::internal::lite::AllGroupAttributes;
 use proto::lite::TopicAttributes;
 
-use super::record_command;
 use crate::api::admin::{groups, local::deadline, queues, topics::spec_of};
 use crate::machine::{PutGroupSpec, PutTopicSpec, Retention, Versioned};
 use crate::operations::Broker;
@@ -16,11 +14,8 @@ pub(in crate::api::admin) async fn alter(
     broker: &Broker,
     request: AlterSpecRequest,
 ) -> Result<AlterSpecResponse, Error> {
-    if let Some(deletion) = &request.missed_deletion {
-        // The request may have been delayed, and the access point's clock may be ahead.
-        let time = Timestamp(deletion.version).min(broker.view().now());
-        broker.catalog.record_deletion(record_command(deletion, time)?, deadline()).await?;
-        return Ok(AlterSpecResponse::default());
+    if request.missed_deletion.is_some() {
+        return Err(Error::BadSetting { field: "missed_deletion", why: "is not supported" });
     }
 
     let parts = request.parts.ok_or(Error::BadSetting { field: "parts", why: "are missing" })?;

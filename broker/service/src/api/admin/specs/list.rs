@@ -4,7 +4,6 @@ use proto::admin::{ListSpecsRequest, ListSpecsResponse, SpecListing};
 use proto::internal::spec::StoredGroup;
 use proto::{BrokerName, ConsumerGroup, Topic, queues::is_internal};
 
-use super::deletions;
 use crate::api::admin::{changes, groups, lite, local::deadline, queues, topics};
 use crate::machine::{AttributeRecord, Attributes, State, TopicState};
 use crate::operations::Broker;
@@ -39,11 +38,16 @@ pub async fn list(broker: &Broker, request: &ListSpecsRequest) -> Result<SpecLis
         if listing.stamp == request.known_stamp {
             return Ok(listing);
         }
+    }
 
-        for (subject, deletion) in view.missed_deletions() {
-            listing.missed_deletions.push(deletions::to_wire(&subject, deletion));
+    if request.with_lagging {
+        listing.tombstones = view.read(|state| state.catalog.tombstones.of_specs());
+    }
+    if request.with_lagging && request.all_groups {
+        for (group, since) in view.subscription_times() {
+            let first_read = listing.first_reads.entry(group.to_string()).or_insert(since.0);
+            *first_read = since.0.min(*first_read);
         }
-        listing.time_ms = view.now().0;
     }
 
     if request.with_quotas {

@@ -65,6 +65,14 @@ impl KeyRecord {
         }
     }
 
+    /// Whether a message with this record's key is another message, at this feature level.
+    pub fn conflicts_with(&self, key: &SendKey, level: u32) -> bool {
+        match &self.digests {
+            Some(digests) => key.conflicts_with(digests, level),
+            None => !self.has_body_of(key),
+        }
+    }
+
     pub fn encode(&self, out: &mut Vec<u8>) {
         let flags = if self.digests.is_some() { HAS_DIGESTS } else { 0 };
         out.put_u128(self.key);

@@ -8,7 +8,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use proto::internal::placement::Digests;
 
-use crate::machine::base::codec::count_u8;
+use crate::machine::base::{codec::count_u8, level};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SendKey {
@@ -23,6 +23,15 @@ pub struct SendKey {
 }
 
 impl SendKey {
+    /// Whether a message with this key and the `other` digests is another message.
+    pub(crate) fn conflicts_with(&self, other: &Digests, level: u32) -> bool {
+        if level >= level::CONTENT_CONFLICTS {
+            self.digests.content != other.content
+        } else {
+            self.digests.body != other.body
+        }
+    }
+
     /// The encoded size without a message id and aliases.
     pub(crate) const MIN_BYTES: usize = 54;
 

@@ -1,0 +1,53 @@
+//! A topic's tracing, and its deduplication, which explains why an acknowledged send may have left no
+//! message.
+
+use minijinja::{Value, context};
+use proto::{
+    Topic,
+    acl::Actions,
+    admin::{ListSpecsRequest, TopicSpec},
+    internal::trace,
+    queues::is_internal,
+    users::Permission,
+};
+
+use crate::api::{Api, Coverage};
+
+/// For the template. What is unknown or does not apply is `None`.
+#[derive(Default)]
+pub(super) struct TopicSettings {
+    pub(super) deduplication: Option<Value>,
+    pub(super) is_traced: Option<bool>,
+}
+
+pub(super) async fn read(api: &Api, topic: &str) -> TopicSettings {
+    if topic.parse::<Topic>().ok().is_none_or(|topic| is_internal(&topic)) {
+        return TopicSettings::default();
+    }
+
+    let mut request = ListSpecsRequest::default();
+    request.topic = topic.to_owned();
+    let actions = Actions::GET.or(Actions::CREATE).or(Actions::UPDATE);
+    let permission = Permission::topic(topic, actions);
+    let (listed, coverage) = api.read_optional(&permission, request).await;
+
+    // The settings are equal in all broker groups of the topic, so one response is enough.
+    let Some(spec) = listed.topics.iter().find(|spec| spec.topic == topic) else {
+        let unknown = (coverage != Coverage::Complete).then(|| context! { is_unknown => true });
+        return TopicSettings { deduplication: unknown, is_traced: None };
+    };
+
+    TopicSettings { deduplication: deduplication(spec), is_traced: Some(trace::is_traced(spec)) }
+}
+
+fn deduplication(spec: &TopicSpec) -> Option<Value> {
+    if spec.dedup_key().is_empty() {
+        return None;
+    }
+
+    Some(context! {
+        key => spec.dedup_key(),
+        window => spec.dedup_window_ms(),
+        refuses_conflicts => spec.dedup_refuse_conflicts(),
+    })
+}
