@@ -79,7 +79,7 @@ pub(crate) struct Record {
 struct Compressed {
     /// As in [`CompressedBody`].
     sys_flag: i32,
-    /// Shows whether somebody has edited the record's body.
+    /// The checksum of the decompressed body. A mismatch means that the body was edited.
     body_crc32: u32,
     base64: String,
 }

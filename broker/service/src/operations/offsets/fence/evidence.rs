@@ -50,7 +50,7 @@ impl Evidence {
 
     /// The admission that a pull needs before it is served.
     pub(super) fn admission(&self, is_proven: bool) -> Option<Admission> {
-        // Admitting such a connection would clear its client, whoever that turns out to be.
+        // Admitting this connection would also admit its client, which may be a former reader.
         let awaits_heartbeat = self.may_be_listed && !is_proven;
         if self.judges_members && !awaits_heartbeat {
             self.own_admission
