@@ -10,11 +10,17 @@ pub(crate) enum Guard {
     Handovers,
     Rollouts,
     LostPulls,
+    PoisonMessages,
 }
 
 impl Guard {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::ReusedOffsets, Self::Handovers, Self::Rollouts, Self::LostPulls];
+    pub(crate) const ALL: [Self; 5] = [
+        Self::ReusedOffsets,
+        Self::Handovers,
+        Self::Rollouts,
+        Self::LostPulls,
+        Self::PoisonMessages,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -22,6 +28,7 @@ impl Guard {
             Self::Handovers => "handovers",
             Self::Rollouts => "rollouts",
             Self::LostPulls => "lost_pulls",
+            Self::PoisonMessages => "poison_messages",
         }
     }
 }

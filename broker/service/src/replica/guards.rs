@@ -27,6 +27,7 @@ impl Switches {
                 Guard::Handovers => config.guards.handovers,
                 Guard::Rollouts => config.guards.rollouts,
                 Guard::LostPulls => config.guards.lost_pulls,
+                Guard::PoisonMessages => config.guards.poison_messages,
             };
             has_changed |= self.0[guard as usize].swap(is_on, Ordering::Relaxed) != is_on;
         }
@@ -61,6 +62,7 @@ impl Replica {
             Guard::Handovers => "messages are held for a hand-over",
             Guard::Rollouts => "messages are held for a rollout",
             Guard::LostPulls => "a consumer has lost pulls; forcing a rebalance",
+            Guard::PoisonMessages => "unanswered messages are redelivered apart",
         };
         let guard = guard.name();
         let topic = topic.map(tracing::field::display);

@@ -175,6 +175,8 @@ gateway_core::declare_settings! {
             "While the members of a consumer group have different filters, keep the messages that any of them\nwants. false: each member skips those that its own filter rejects.";
         lost_pulls: bool = "true" => parse_bool,
             "Force a rebalance on a Java 4 or Go consumer whose pulls were lost with a connection.\nfalse: it pauses for 30 s.";
+        poison_messages: bool = "true" => parse_bool,
+            "Redeliver in small batches the messages that repeatedly get no answer.\nfalse: one that crashes its consumer can make dead letters of its whole batch.";
     }
     // RocketMQ's defaults, except for `max_age`, which it does not have.
     transaction: TransactionConfig {
@@ -288,6 +290,7 @@ pub(super) const LIVE: &[&str] = &[
     "guards.handovers",
     "guards.rollouts",
     "guards.lost_pulls",
+    "guards.poison_messages",
     "transaction.timeout",
     "transaction.check_interval",
     "transaction.check_max",

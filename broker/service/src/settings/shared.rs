@@ -55,6 +55,7 @@ impl Config {
             ("backup.url", url(self.backup.url.as_ref())),
             ("guards.handovers", self.guards.handovers.to_string()),
             ("guards.lost_pulls", self.guards.lost_pulls.to_string()),
+            ("guards.poison_messages", self.guards.poison_messages.to_string()),
             ("guards.reused_offsets", self.guards.reused_offsets.to_string()),
             ("guards.rollouts", self.guards.rollouts.to_string()),
             ("limits.rollout_grace", duration(self.limits.rollout_grace)),

@@ -4,9 +4,11 @@ mod clocks;
 mod dead_letters;
 mod discarded;
 mod isolation;
+mod poison;
 mod priorities;
 mod receive;
 mod renewal;
+mod unordered_groups;
 
 use std::time::Duration;
 

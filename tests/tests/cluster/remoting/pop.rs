@@ -12,7 +12,7 @@ pub(crate) fn pop() -> Frame {
     fields.into_iter().fold(of_queue(200_050), |frame, (name, value)| frame.with(name, value))
 }
 
-pub(super) fn ack(checkpoint: &str) -> Frame {
+pub(crate) fn ack(checkpoint: &str) -> Frame {
     of_queue(200_051).with("offset", 0).with("extraInfo", checkpoint)
 }
 

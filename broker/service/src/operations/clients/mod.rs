@@ -18,6 +18,7 @@ mod members;
 mod names;
 pub mod registry;
 pub mod release;
+mod released;
 pub mod succession;
 
 pub(crate) use channels::SessionId;
@@ -42,6 +43,7 @@ use classic_registry::ClassicClients;
 use classic_traffic::ClassicTraffic;
 use current_filters::CurrentFilters;
 use registry::Clients;
+use released::ReleasedClients;
 
 const LIMIT_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -58,6 +60,7 @@ pub struct ClientOps {
     pub(crate) classic_traffic: ClassicTraffic,
     pub(crate) filters: FilterCache,
     pub(crate) current_filters: CurrentFilters,
+    pub(crate) released: ReleasedClients,
     announce_period: Mutex<AnnouncePeriod>,
     last_limit_warning: Mutex<Option<Instant>>,
     /// Set at start-up, unless `auth.mode` is off.
@@ -78,6 +81,7 @@ impl ClientOps {
             classic_traffic: ClassicTraffic::default(),
             filters: FilterCache::default(),
             current_filters: CurrentFilters::default(),
+            released: ReleasedClients::default(),
             announce_period: Mutex::default(),
             last_limit_warning: Mutex::default(),
             authorizer: OnceLock::new(),

@@ -8,7 +8,7 @@ use proto::{ClientId, ConsumerGroup, clock::millis};
 use tracing::{debug, info};
 
 use super::ClientOps;
-use crate::machine::{Command, LiteAction, LiteCommand, Release, SyncLite};
+use crate::machine::{Command, LiteAction, LiteCommand, Outcome, Release, SyncLite};
 use crate::replica::Error;
 
 /// Delay until the deliveries of a departed client are visible again.
@@ -24,13 +24,14 @@ impl ClientOps {
         tokio::spawn(async move {
             ops.clear_lite(group.clone(), client.clone()).await;
             let after_ms = millis(RELEASE_DELAY);
-            let command = Command::Release(Release { client, group, after_ms });
+            let command = Command::Release(Release { client: client.clone(), group, after_ms });
             for _ in 0..RELEASE_ATTEMPTS {
                 match ops.replica.propose(&command, Instant::now() + RELEASE_TIMEOUT).await {
                     // The command is idempotent.
                     Err(Error::Overloaded(_) | Error::Unknown) => {
                         tokio::time::sleep(RELEASE_DELAY).await;
                     }
+                    Ok(Outcome::Released { count: 1.. }) => return ops.released.add(client),
                     // A new leader is notified of the same departure.
                     Ok(_) | Err(_) => return,
                 }

@@ -9,7 +9,7 @@ use crate::machine::catalog::TopicState;
 use crate::machine::state::State;
 use crate::machine::subscriptions::blocks::Block;
 use crate::machine::subscriptions::state::Subscription;
-use crate::machine::subscriptions::{DuePosition, Record};
+use crate::machine::subscriptions::{Delivery, DuePosition, InFlightKey, Record};
 use crate::store::{ConsumerGroupId, TopicId};
 
 /// A consumer group's progress in a queue. `committed <= next <= max`.
@@ -184,6 +184,20 @@ impl State {
     ) -> Vec<DueDelivery> {
         let due = self.due_in(group, topic, now);
         due.filter(|due| queue.is_none_or(|q| q == due.queue)).take(limit).collect()
+    }
+
+    /// The last delivery of a message that is not acknowledged, and its client.
+    #[doc(hidden)]
+    pub fn held_delivery(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> Option<(Delivery, &ClientId)> {
+        let (group, topic) = self.ids(group, topic)?;
+        let record = self.subscriptions.find(&InFlightKey { group, topic, queue, offset })?;
+        Some((record.delivery, self.subscriptions.client(record.client)))
     }
 
     /// [`State::due`] for a pop: without lite topics, and without queues beyond the read count.

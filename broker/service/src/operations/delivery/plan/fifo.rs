@@ -12,7 +12,9 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::message_groups::MessageGroupCache;
-use super::unordered::{Entry, HIGHEST_FIRST, MAX_QUEUES_PER_COMMAND, PickRequest, Plan, Queues};
+use super::unordered::{
+    Entry, HIGHEST_FIRST, MAX_QUEUES_PER_COMMAND, PickRequest, Plan, Planned, Queues,
+};
 use crate::machine::{DueDelivery, FifoFresh, FifoPick, FifoRedelivery, MessageRef, PopFifo};
 use crate::operations::delivery::pop::filter_state::{FilterState, Verdict};
 use crate::operations::delivery::pop::reservations::{QueueReservation, ReservedOffsets};
@@ -126,6 +128,16 @@ pub(crate) struct OrderedPlan {
     unwanted: usize,
     /// The first message of each queue that waits for another member.
     pub(crate) waits: Waits,
+}
+
+impl Planned for OrderedPlan {
+    fn plan_mut(&mut self) -> &mut Plan {
+        &mut self.plan
+    }
+
+    fn has_messages(&self) -> bool {
+        self.plan.has_messages() || !self.unread.is_empty()
+    }
 }
 
 #[derive(Debug, Default)]

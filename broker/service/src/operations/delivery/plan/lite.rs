@@ -8,7 +8,7 @@ use proto::{ClientId, QueueId, QueueOffset, Timestamp};
 
 use super::fifo::OrderedQueues;
 use super::queue_view::QueueView;
-use super::unordered::{PickRequest, Plan, Queues};
+use super::unordered::{PickRequest, Plan, Planned, Queues};
 use crate::machine::{BLOCK, FifoFresh, FifoPick, FifoRedelivery, LiteAvailability};
 use crate::operations::delivery::pop::reservations::ReservedOffsets;
 use crate::replica::{Error, Pending};
@@ -29,6 +29,16 @@ pub(crate) struct LitePlan {
     pub(crate) picks: Vec<FifoPick>,
     /// When to check again if no wake-up comes first.
     pub(crate) due: Option<Timestamp>,
+}
+
+impl Planned for LitePlan {
+    fn plan_mut(&mut self) -> &mut Plan {
+        &mut self.plan
+    }
+
+    fn has_messages(&self) -> bool {
+        self.plan.has_messages()
+    }
 }
 
 /// Plans one receive, and removes from `pending` the lite topics that have nothing for the client.
@@ -64,6 +74,7 @@ pub(crate) fn plan_lite(
             }
             LiteAvailability::Redelivery(due) if pick_request.now < due => plan.recheck_at(due),
             LiteAvailability::Redelivery(_) => plan.take_again(queues, queue, pick_request)?,
+            LiteAvailability::Fresh(_) if !queues.has_new_messages() => {}
             LiteAvailability::Fresh(_) if state.is_at_limit(group, topic, queue) => {
                 plan.recheck_at(pick_request.now.plus(AT_LIMIT));
             }
@@ -95,7 +106,7 @@ fn add_subscribed(queues: &QueueView<'_>, client: &ClientId, pending: &mut Pendi
 }
 
 impl LitePlan {
-    fn recheck_at(&mut self, at: Timestamp) {
+    pub(crate) fn recheck_at(&mut self, at: Timestamp) {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
@@ -106,7 +117,7 @@ impl LitePlan {
         pick_request: &PickRequest<'_>,
     ) -> Result<(), Error> {
         let heads = queues.state.block_of(queues.group, queues.topic, queue, BLOCK, 1);
-        let Some(head) = heads.first() else { return Ok(()) };
+        let Some(head) = heads.first().filter(|head| queues.shows(head)) else { return Ok(()) };
         let ready = queues.messages(head, pick_request.messages - self.plan.messages)?;
         let taken = ready
             .messages

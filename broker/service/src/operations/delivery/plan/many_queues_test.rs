@@ -20,7 +20,8 @@ fn plan(script: &Script, first: u32, filter_state: FilterState<'_>) -> OrderedPl
     let skipped = &Skipped::default();
     let sweeps = &Sweeps::default();
     let state = &script.state;
-    let queues = QueueView { state, tier: None, group, topic, skipped, sweeps, gate: None };
+    let queues =
+        QueueView { state, tier: None, group, topic, skipped, sweeps, gate: None, sieve: None };
     let first = QueueId(first);
     let now = Timestamp(0);
     let request = PickRequest { first, messages: 32, bytes: u64::MAX, filter_state, now };

@@ -10,12 +10,14 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 use super::fifo::{BlockMessage, DueBlock, LeavesBlock, OrderedQueues};
 use super::redeliveries::{Readiness, Search, Sweeps};
 use super::skipped::Skipped;
+use super::suspects::Sieve;
 use super::unordered::{Entry, HIGHEST_FIRST, Overdue, Queues};
 use crate::machine::QueueEntry;
 use crate::machine::base::level;
 use crate::machine::{DueDelivery, State, TopicState};
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::handover::Gate;
+use crate::operations::messages::ReceiveRequest;
 use crate::replica::Error;
 use crate::replica::view::offloaded::scan_queue;
 use crate::tier::Tier;
@@ -35,10 +37,15 @@ pub(crate) struct QueueView<'a> {
     pub(crate) skipped: &'a Skipped,
     pub(super) sweeps: &'a Sweeps,
     pub(super) gate: Option<Gate>,
+    pub(super) sieve: Option<&'a Sieve<'a>>,
 }
 
 impl Queues for QueueView<'_> {
     fn backlogged(&self, first: QueueId) -> Box<dyn Iterator<Item = QueueId> + '_> {
+        if !self.has_new_messages() {
+            return Box::new(std::iter::empty());
+        }
+
         let queues = self.state.topic(self.topic).map_or(1, TopicState::served);
         if first == HIGHEST_FIRST {
             let ascending: Vec<_> =
@@ -110,12 +117,14 @@ impl OrderedQueues for QueueView<'_> {
     ) -> Vec<DueDelivery> {
         let Self { state, group, topic, .. } = *self;
         let readiness = &|due: &DueDelivery| self.readiness(due, leaves);
-        let found =
+        let most = self.sieve.map_or(most, |sieve| sieve.search_size(most));
+        let mut found =
             Search { state, group, topic, now, most, by_priority, readiness }.run(self.sweeps);
 
         if found.is_sweeping {
             self.skipped.misses.lock().is_sweeping = true;
         }
+        found.ready.retain(|due| self.shows(due));
         found.ready
     }
 
@@ -155,6 +164,16 @@ impl OrderedQueues for QueueView<'_> {
 }
 
 impl QueueView<'_> {
+    /// Whether the plan may take messages that were not delivered before.
+    pub(super) fn has_new_messages(&self) -> bool {
+        self.sieve.is_none_or(Sieve::passes_new_messages)
+    }
+
+    /// Whether the plan may take this redelivery.
+    pub(super) fn shows(&self, due: &DueDelivery) -> bool {
+        self.sieve.is_none_or(|sieve| sieve.passes(self.state, due))
+    }
+
     /// Empty if the first entry is offloaded and not cached.
     fn scan(
         &self,
@@ -232,11 +251,12 @@ impl DeliveryOps {
     /// the filters of its rollout have changed. It blocks applying, so it must be short.
     pub(crate) fn plan<T>(
         &self,
-        group: &ConsumerGroup,
-        topic: &Topic,
+        poll: &ReceiveRequest,
         skipped: &mut Skipped,
+        sieve: Option<&Sieve<'_>>,
         planner: impl FnOnce(&QueueView<'_>) -> Result<T, Error>,
     ) -> Result<Option<T>, Error> {
+        let ReceiveRequest { group, topic, .. } = poll;
         self.view.read(|state| {
             if state.topic(topic).is_none()
                 || state.rollout_filters(group, topic) != skipped.rollout()
@@ -253,6 +273,7 @@ impl DeliveryOps {
                 skipped,
                 sweeps: &self.sweeps,
                 gate,
+                sieve,
             })
             .map(Some)
         })

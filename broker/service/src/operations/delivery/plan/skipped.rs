@@ -27,9 +27,17 @@ pub(crate) struct Skipped {
     pub(crate) flush: bool,
     /// The messages that the last scan could not examine.
     pub(crate) misses: Misses,
+    /// The poll is a classic pop.
+    pub(crate) is_classic: bool,
+    /// The last scan has left out suspects, because the client has not answered the previous ones.
+    pub(crate) awaits_answer: bool,
 }
 
 impl Skipped {
+    pub(crate) fn of_classic_pop() -> Self {
+        Self { is_classic: true, ..Self::default() }
+    }
+
     /// Forgets the ranges if a topic has changed: it may have been deleted and created again.
     pub(crate) fn validate(&mut self, topics_version: u64) {
         if std::mem::replace(&mut self.topics_version, topics_version) != topics_version {

@@ -111,6 +111,25 @@ pub(crate) struct Plan {
     pub(crate) by_priority: bool,
     /// When each message was stored.
     pub(crate) stamps: HashMap<(QueueId, QueueOffset), Timestamp>,
+    /// The plan has only suspects, and had room for this many.
+    pub(crate) suspect_limit: Option<usize>,
+}
+
+/// The result of any planner.
+pub(crate) trait Planned {
+    fn plan_mut(&mut self) -> &mut Plan;
+    /// Whether it has found messages, even ones that must be read before they are planned.
+    fn has_messages(&self) -> bool;
+}
+
+impl Planned for Plan {
+    fn plan_mut(&mut self) -> &mut Plan {
+        self
+    }
+
+    fn has_messages(&self) -> bool {
+        self.messages > 0 || self.unknown
+    }
 }
 
 /// Maximum entries scanned per queue and call. The next call continues after them.

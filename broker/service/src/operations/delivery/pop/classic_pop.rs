@@ -8,6 +8,7 @@ use proto::{QueueId, limits};
 
 use super::durations::invisible_duration;
 use crate::operations::delivery::DeliveryOps;
+use crate::operations::delivery::plan::skipped::Skipped;
 use crate::operations::messages::{Body, ReceiveRequest};
 use crate::operations::pull::pulling_time;
 use crate::replica::Error;
@@ -45,7 +46,7 @@ impl DeliveryOps {
         if request.from_end {
             self.offsets.start_at_end(&poll.group, &poll.topic, deadline).await?;
         }
-        while let Some(pending_pop) = self.find(&poll).await? {
+        while let Some(pending_pop) = self.find_with(&poll, Skipped::of_classic_pop()).await? {
             let is_last = pending_pop.is_final_skip() && Instant::now() >= poll.wait_until;
             let messages = self.take_as(&poll, pending_pop, Body::AsSent).await?.messages;
             if !messages.is_empty() || is_last || !poll.has_time() {

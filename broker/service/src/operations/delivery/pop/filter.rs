@@ -38,8 +38,7 @@ impl DeliveryOps {
         let (candidates, bytes) = {
             let table = self.reservations.at(subscription);
             let reserved = table.lock();
-            let found =
-                self.plan(&poll.group, &poll.topic, skipped, |q| candidates(q, &reserved, first))?;
+            let found = self.plan(poll, skipped, None, |q| candidates(q, &reserved, first))?;
             found.unwrap_or_default()
         };
         if bytes <= INLINE_BYTES {

@@ -9,3 +9,4 @@ pub mod receive;
 mod receive_fifo;
 pub(crate) mod receive_lite;
 pub mod reservations;
+mod separation;

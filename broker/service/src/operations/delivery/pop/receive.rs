@@ -14,6 +14,7 @@ use proto::{Filter, QueueId, TagFilter};
 
 use super::filter::is_prefiltered;
 use super::offloaded::TierWait;
+use super::separation::ANSWER_INTERVAL;
 use super::{filter_state::FilterState, reservations::Reservation};
 use crate::machine::QueueEntry;
 use crate::machine::{
@@ -168,6 +169,14 @@ impl DeliveryOps {
     /// Waits for messages and proposes their delivery. Returns `None` if the polling time has
     /// elapsed. Cancel-safe: nothing is proposed if the future is dropped before it returns.
     pub(crate) async fn find(&self, poll: &ReceiveRequest) -> Result<Option<PendingPop>, Error> {
+        self.find_with(poll, Skipped::default()).await
+    }
+
+    pub(super) async fn find_with(
+        &self,
+        poll: &ReceiveRequest,
+        mut skipped: Skipped,
+    ) -> Result<Option<PendingPop>, Error> {
         self.replica.leading()?;
         if self.has_too_many_unconfirmed() {
             return Err(Error::Overloaded(Bound::Answers));
@@ -181,10 +190,12 @@ impl DeliveryOps {
         self.may_consume(poll, config.as_ref())?;
         self.quotas.check_quotas(poll.consumer())?;
         let subscription = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
+        if let Some(config) = &config {
+            self.warn_of_unordered_group(poll, config);
+        }
         if config.map_or(Ok(false), |config| self.is_lite_poll(poll, &config))? {
             return Box::pin(self.find_lite(poll, &subscription)).await;
         }
-        let mut skipped = Skipped::default();
         let mut tier_wait = TierWait::default();
         let flush_at = poll
             .deadline
@@ -220,6 +231,16 @@ impl DeliveryOps {
             }
             if let Some(pending_pop) = self.try_take(poll, &subscription, &mut skipped).await? {
                 return Ok(Some(pending_pop));
+            }
+            if skipped.awaits_answer {
+                // Another member may take the suspects meanwhile.
+                drop(wait);
+                self.replica.waiting.wake_next(&subscription);
+                if Instant::now() + ANSWER_INTERVAL >= poll.wait_until {
+                    return Ok(None);
+                }
+                tokio::time::sleep(ANSWER_INTERVAL).await;
+                continue;
             }
             if skipped.misses.continues_sweep() && poll.has_time() {
                 // A timeout leads to the next scan too.
@@ -397,15 +418,21 @@ impl DeliveryOps {
         poll_fn(|context| {
             let mut reserved = table.lock();
             let pick_request = self.pick_request(poll, first, filter_state);
-            let mut plan = match self
-                .plan(&poll.group, &poll.topic, skipped, |q| plan(q, &reserved, &pick_request))
-            {
+            let planned = self.plan_receive(
+                poll,
+                skipped,
+                &mut reserved,
+                &pick_request,
+                |queues, reserved, request| plan(queues, reserved, request),
+            );
+            let mut plan = match planned {
                 Ok(Some(plan)) if !plan.is_empty() && !skipped.defer(plan.only_skips()) => plan,
                 Ok(Some(plan)) if plan.unknown => return Poll::Ready(Ok(ScanResult::Unknown)),
                 Ok(_) => return Poll::Ready(Ok(ScanResult::Nothing)),
                 Err(error) => return Poll::Ready(Err(error)),
             };
             plan.final_skip = !plan.more && plan.messages == 0;
+            self.note_suspects(poll, &mut reserved, &plan);
             let to_reserve = plan.to_reserve();
             if !plan.set_aside.is_empty() {
                 self.rollouts.report_set_aside(poll.consumer());

@@ -7,18 +7,19 @@ use std::{collections::HashSet, future::poll_fn, sync::Arc, task::Poll};
 
 use commitlog::position::LogOffset;
 use gateway_core::run_blocking;
-use proto::{QueueId, classic::Message, clock::millis, tag_hash};
+use proto::{QueueId, classic::Message, clock::millis, tag_hash, v2::MessageType};
 
 use super::filter::is_prefiltered;
 use super::filter_state::FilterState;
 use super::receive::PendingPop;
 use super::reservations::{QueueReservation, ReservationTable, ReservedOffsets};
-use crate::machine::{Command, FifoPick, MessageRef, PopFifo};
+use crate::machine::{Command, FifoPick, MessageRef, PopFifo, TopicConfig};
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::plan::fifo::{InspectedMessages, plan_in_order};
 use crate::operations::delivery::plan::skipped::Skipped;
 use crate::operations::delivery::plan::unordered::Plan;
 use crate::operations::messages::{Interests, ReceiveRequest, WantedBy};
+use crate::replica::incidents::{Cause, Incident};
 use crate::replica::{Error, SubscriptionKey};
 
 /// Maximum rounds of reading before a call proposes the messages it has found.
@@ -131,9 +132,13 @@ impl DeliveryOps {
                 return Poll::Ready(Ok(ScanResult::PendingPop(pending_pop(Plan::default()))));
             }
             let pick_request = self.pick_request(poll, first, filter_state);
-            let plan = self.plan(&poll.group, &poll.topic, skipped, |queues| {
-                plan_in_order(queues, &reserved, inspected, &pick_request)
-            });
+            let plan = self.plan_receive(
+                poll,
+                skipped,
+                &mut reserved,
+                &pick_request,
+                |queues, reserved, request| plan_in_order(queues, reserved, inspected, request),
+            );
             let mut plan = match plan {
                 Ok(Some(plan)) => plan,
                 Ok(None) => return Poll::Ready(Ok(ScanResult::Nothing)),
@@ -154,6 +159,7 @@ impl DeliveryOps {
             }
             plan.plan.final_skip =
                 !plan.plan.more && plan.unread.is_empty() && plan.only_skips().is_some();
+            self.note_suspects(poll, &mut reserved, &plan.plan);
             let to_reserve = plan.to_reserve();
             let picks = plan.take_picks();
             let pending_pop =
@@ -184,6 +190,24 @@ impl DeliveryOps {
         let reservation = table.reserve(reserved, to_reserve);
         let (proposal, first) = self.begin(&command, poll.deadline, context);
         move |plan| Box::new(PendingPop::new(proposal, first, reservation, plan, true))
+    }
+
+    /// Reports a consumer group that receives from a FIFO topic without being ordered.
+    pub(super) fn warn_of_unordered_group(&self, poll: &ReceiveRequest, topic: &TopicConfig) {
+        if topic.accepts != [MessageType::Fifo] || self.is_fifo_group(poll) {
+            return;
+        }
+
+        let ReceiveRequest { group, topic, .. } = poll;
+        let incident = Incident::new(Cause::UnorderedGroup, Some(topic), None);
+        if self.replica.incidents.note(group, incident, &"").is_some() {
+            let remedy = format!("mqadmin updateSubGroup -g {group} -o true");
+            tracing::warn!(
+                %group, %topic, remedy,
+                "a consumer group that is not ordered reads a FIFO topic; its messages can overtake \
+                 each other"
+            );
+        }
     }
 
     /// Whether the consumer group is FIFO.

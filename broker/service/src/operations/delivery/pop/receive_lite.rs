@@ -5,6 +5,7 @@ use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Instant};
 use proto::v2::{ClientType, MessageType};
 use proto::{QueueId, Timestamp};
 
+use super::separation::ANSWER_INTERVAL;
 use super::{filter_state::FilterState, receive::PendingPop, reservations::QueueReservation};
 use crate::machine::{LiteRejection, Rejection, TopicConfig};
 use crate::operations::delivery::DeliveryOps;
@@ -127,23 +128,34 @@ impl DeliveryOps {
                 (Plan::default(), Vec::new())
             } else {
                 let pick_request = self.pick_request(poll, QueueId(0), FilterState::All);
-                let plan = self.plan(&poll.group, &poll.topic, &mut Skipped::default(), |queues| {
-                    plan_lite(
-                        queues,
-                        &poll.client,
-                        &mut subscriber.pending(),
-                        &reserved,
-                        &pick_request,
-                    )
-                });
+                let mut skipped = Skipped::default();
+                let plan = self.plan_receive(
+                    poll,
+                    &mut skipped,
+                    &mut reserved,
+                    &pick_request,
+                    |queues, reserved, request| {
+                        plan_lite(
+                            queues,
+                            &poll.client,
+                            &mut subscriber.pending(),
+                            reserved,
+                            request,
+                        )
+                    },
+                );
                 match plan.map(Option::unwrap_or_default) {
-                    Ok(plan) if plan.picks.is_empty() => {
+                    Ok(mut plan) if plan.picks.is_empty() => {
+                        if skipped.awaits_answer {
+                            plan.recheck_at(pick_request.now.plus(ANSWER_INTERVAL));
+                        }
                         return Poll::Ready(Ok(ScanResult::Wait(plan.due)));
                     }
                     Ok(plan) => (plan.plan, plan.picks),
                     Err(error) => return Poll::Ready(Err(error)),
                 }
             };
+            self.note_suspects(poll, &mut reserved, &plan);
             let to_reserve =
                 picks.iter().map(|pick| (pick.queue, QueueReservation::default())).collect();
             let pending_pop =

@@ -10,9 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use proto::{QueueId, QueueOffset, internal::Unpoisoned};
+use proto::{ClientId, QueueId, QueueOffset, internal::Unpoisoned};
 
 use crate::operations::clients::Names;
+use crate::operations::delivery::plan::suspects::{Member, Members};
 use crate::replica::SubscriptionKey;
 
 /// The reservations of all consumer groups and topics.
@@ -27,11 +28,12 @@ pub struct ReservationTable {
     reserved: Mutex<ReservedOffsets>,
 }
 
-/// The reserved offsets, and the queue at which the next call starts.
+/// The reserved offsets, the queue at which the next call starts, and the members with suspects.
 #[derive(Debug, Default)]
 pub struct ReservedOffsets {
     queues: BTreeMap<QueueId, ReservedQueue>,
     turn: u32,
+    pub(crate) members: Members,
 }
 
 #[derive(Debug, Default)]
@@ -122,6 +124,15 @@ impl ReservedOffsets {
     /// Whether a proposal for the queue is in flight.
     pub fn is_pending(&self, queue: QueueId) -> bool {
         self.queues.contains_key(&queue)
+    }
+
+    /// A member that has been given suspects, together with [`Self::is_pending`].
+    pub(super) fn member(
+        &mut self,
+        client: &ClientId,
+    ) -> Option<(&mut Member, impl Fn(QueueId) -> bool + use<'_>)> {
+        let queues = &self.queues;
+        Some((self.members.get_mut(client)?, |queue| queues.contains_key(&queue)))
     }
 
     /// Number of reserved redeliveries.
