@@ -29,8 +29,8 @@ class Machine(Host):
     def get(self, port: int, path: str) -> str:
         return run("curl", "-fsS", "--max-time", "2", f"http://{self.ip}:{port}{path}")
 
-    def status(self) -> Any:
-        return json.loads(self.get(5557, "/status"))
+    def status(self, port: int = 5557) -> Any:
+        return json.loads(self.get(port, "/status"))
 
-    def holds_address(self) -> bool:
-        return f" {FLOATING}/" in run("ip", "-n", self.namespace, "address")
+    def holds_address(self, address: str = FLOATING) -> bool:
+        return f" {address}/" in run("ip", "-n", self.namespace, "address")

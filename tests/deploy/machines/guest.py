@@ -43,7 +43,7 @@ class Guest:
         self.power_on()
 
     def power_on(self) -> None:
-        has_kvm = os.access("/dev/kvm", os.R_OK | os.W_OK)
+        has_kvm = os.environ["KVM"] != "0" and os.access("/dev/kvm", os.R_OK | os.W_OK)
         cpu = ["-accel", "kvm", "-cpu", "host"] if has_kvm else ["-accel", "tcg", "-cpu", "Westmere"]
         # With random addresses, qemu would translate each program again every time it starts.
         kernel = f"root=/dev/nvme0n1 rw console=ttyS0 quiet mitigations=off norandmaps net.ifnames=0 systemd.hostname={self.name}"

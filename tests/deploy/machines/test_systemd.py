@@ -320,6 +320,56 @@ class Systemd(unittest.TestCase):
             for part in $(ls -A /opt/raftmq); do diff -r /opt/raftmq/$part $part; done
         """)
 
+    def test_two_brokers_share_the_machine(self):
+        # Late by its name: the tests above expect one broker group.
+        unit = f"{BROKER}@broker-b"
+        template = f"/etc/systemd/system/{BROKER}@.service"
+        main_pid = lambda name: self.unit(name)["MainPID"]  # noqa: E731
+        first_pid = main_pid(BROKER)
+        keepalived_pid = main_pid("keepalived")
+
+        install = "deploy/install --broker-name broker-b --port-offset 10 --floating 192.0.2.103"
+        for machine in [*self.others, self.guest]:
+            machine.shell(install)
+        eventually("it is ready", lambda: self.unit(unit)["StatusText"] == "ready")
+        self.assertEqual((main_pid(BROKER), main_pid("keepalived")), (first_pid, keepalived_pid))
+        eventually("keepalived checks it", lambda: "(broker_ready_10) succeeded" in self.journal("-u keepalived"))
+        self.assertEqual(self.guest.attempt(f"systemd-analyze verify --man=no {unit}.service").stdout, "")
+
+        self.assertNotEqual(self.guest.attempt(f"systemctl start {BROKER}@typo").returncode, 0)
+        self.assertEqual(self.guest.shell("ls -d /var/lib/raftmq-*"), "/var/lib/raftmq-broker-b\n")
+
+        # A memory limit shrinks the buffers of that broker alone.
+        every_broker, limit = blocks("docs/operations/systemd.md", "Several brokers")
+        self.guest.shell(limit.replace("4G", "512M"))
+        self.assertRegex(run(*self.admin, "getBrokerConfig", "-b", f"{NAMES[0]}:8091"), r"limits.send_bytes +32MiB")
+        self.assertRegex(run(*self.admin, "getBrokerConfig", "-b", f"{NAMES[0]}:8081"), r"limits.send_bytes +64MiB")
+
+        self.addCleanup(self.guest.shell, f"chmod 640 {KEY}")
+        self.guest.shell(f"chmod 600 {KEY}")
+        self.assertNotEqual(self.guest.attempt(f"systemctl reload {unit}").returncode, 0)
+        self.guest.shell(f"chmod 640 {KEY}")
+
+        self.edit(template, "$a # edited")
+        with self.assertRaisesRegex(CommandError, "broker@.service was edited; nothing was changed"):
+            self.guest.shell("deploy/upgrade")
+        self.assertIn(f"systemctl restart {unit}\n", self.guest.shell("deploy/upgrade --replace-units"))
+        self.guest.shell(f"cmp {template} deploy/{BROKER}@.service")
+
+        old_pids = {main_pid(BROKER), main_pid(unit)}
+        self.guest.shell(every_broker)
+        self.assertEqual(old_pids & {main_pid(BROKER), main_pid(unit)}, set())
+        self.assertEqual([self.unit(name)["StatusText"] for name in [BROKER, unit]], ["ready", "ready"])
+
+        self.guest.reboot()
+        for name in [BROKER, unit]:
+            eventually("it is ready after a reboot", lambda: self.unit(name)["StatusText"] == "ready")
+        self.assertEqual(self.guest.shell("sysctl -n net.ipv4.ip_local_reserved_ports"), "40911,40921\n")
+
+        remove = blocks("docs/operations/deploy.md", "Several broker groups on the same machines")[2]
+        self.guest.shell(remove.replace("broker-c", "broker-b"))
+        self.assertEqual([self.unit(name)["ActiveState"] for name in [BROKER, unit]], ["active", "inactive"])
+
     def test_with_remove_peer_a_node_stays_stopped(self):
         # The last test by its name: the guest is no member afterwards.
         other = str(self.others[0].status()["node_id"])
