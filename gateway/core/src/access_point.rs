@@ -11,7 +11,7 @@ use crate::{
     Config, Directory, Hops, Local, Security,
     auth::Authorizer,
     capacity::Capacity,
-    clients::{registry::Registry, session::OpenSessions},
+    clients::{registry::Registry, session::OpenSessions, verifications::Verifications},
     forward::{channels::Channels, delivery_reports::DeliveryReports, forwarder::Forwarder},
     listener::diversion::Diversion,
     routing::{
@@ -66,6 +66,7 @@ pub struct State {
     pub serves_clients: Arc<AtomicBool>,
     pub diversion: Arc<Diversion>,
     pub(crate) sessions: OpenSessions,
+    pub(crate) verifications: Verifications,
     closing: watch::Sender<bool>,
     /// Changes whenever the clients that are connected now should go to another node.
     releases: watch::Sender<()>,
@@ -106,6 +107,7 @@ impl State {
             serves_clients: Arc::new(AtomicBool::new(true)),
             diversion: Arc::clone(&security.diversion),
             sessions: OpenSessions::default(),
+            verifications: Verifications::default(),
             closing: watch::Sender::new(false),
             releases: watch::Sender::new(()),
         }

@@ -8,6 +8,8 @@
 pub mod batch;
 #[doc(hidden)]
 pub mod remoting;
+#[doc(hidden)]
+pub mod verification;
 
 use std::time::Duration;
 

@@ -26,6 +26,7 @@ mod disk_full;
 mod exchange;
 mod extremes;
 mod filling_disks;
+mod first_dead_letter;
 mod fixture;
 mod flipped_bits;
 mod follower_reads;

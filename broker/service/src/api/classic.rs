@@ -257,7 +257,9 @@ async fn run(
             response.clients =
                 found.into_iter().map(|(_, client)| Arc::unwrap_or_clone(client)).collect();
         }
-        Operation::Relay(relay) => response.frame = broker.clients.relay(relay, deadline).await?,
+        Operation::Relay(relay) => {
+            response.frame = Box::pin(broker.queries.relay(relay, deadline)).await?;
+        }
         Operation::Relayed(relayed) => broker.clients.classic.relayed(relayed),
         Operation::Describe(topic) => {
             response.auto_create_queues = broker.catalog.auto_create_queues();

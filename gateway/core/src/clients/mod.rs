@@ -6,3 +6,4 @@ pub(crate) mod session;
 pub mod settings;
 pub(crate) mod table;
 pub(crate) mod telemetry;
+pub(crate) mod verifications;

@@ -18,7 +18,7 @@ use proto::{
         Alive, Answered, Down, GroupSettings, Hello, Receipt, Up, down,
         sessions_client::SessionsClient, up,
     },
-    v2::Settings,
+    v2::{Settings, telemetry_command::Command},
     wire,
 };
 use tokio::{
@@ -313,7 +313,12 @@ impl Session<'_> {
     fn handle_event(&self, down: Down) -> Option<Receipt> {
         match down.event {
             Some(down::Event::Command(to)) => {
-                let handed = self.inner.registry.command(&to.client_id, to.command?);
+                let command = to.command?;
+                if let Some(Command::VerifyMessageCommand(verify)) = &command.command {
+                    self.inner.verifications.add(&to.client_id, &verify.nonce, self.group);
+                }
+
+                let handed = self.inner.registry.command(&to.client_id, command);
                 if !handed {
                     debug!(client_id = %to.client_id, "command dropped: the client's stream is closed or full");
                 }

@@ -14,8 +14,8 @@ use proto::internal::ErrorChain;
 use proto::{
     ClientId, ConsumerGroup, Filter, Topic,
     v2::{
-        ClientType, Language, MessageType, Settings, TelemetryCommand, Ua, settings::PubSub,
-        telemetry_command::Command,
+        ClientType, Language, MessageType, Settings, TelemetryCommand, Ua, VerifyMessageCommand,
+        VerifyMessageResult, settings::PubSub, telemetry_command::Command,
     },
 };
 use tokio::sync::mpsc;
@@ -30,6 +30,7 @@ use crate::{
     clients::{
         settings,
         table::{Identity, Outbound},
+        verifications,
     },
     namespace::Namespace,
     status::{self, Refusal},
@@ -78,7 +79,7 @@ fn too_many(max: usize) -> Refusal {
 }
 
 async fn exchange(
-    inner: &State,
+    inner: &Arc<State>,
     caller: &mut Caller,
     id: &ClientId,
     namespace: Namespace<'_>,
@@ -116,6 +117,11 @@ async fn exchange(
                     return;
                 }
             }
+            // Node.js responds with a command in place of a result.
+            Some(
+                Command::VerifyMessageResult(VerifyMessageResult { nonce })
+                | Command::VerifyMessageCommand(VerifyMessageCommand { nonce, .. }),
+            ) => verifications::report(inner, id, nonce, &command.status.unwrap_or_default()),
             Some(other) => debug!(client_id = %id, command = ?other, "client response ignored"),
             None => debug!(client_id = %id, "empty command"),
         }

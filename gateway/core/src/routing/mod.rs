@@ -2,6 +2,7 @@
 
 pub(crate) mod acks;
 pub(crate) mod consumer_groups;
+mod dead_letters;
 pub(crate) mod endpoints;
 pub(crate) mod lite;
 pub mod placement;

@@ -88,9 +88,17 @@ impl AccessPoint {
         queue: Option<&MessageQueue>,
     ) -> Result<BrokerName, Refusal> {
         let topic = Topic::from_resource(queue.and_then(|queue| queue.topic.as_ref()))?;
-        let route = self.topic(caller, &topic, false).await?;
         let named = queue.and_then(|queue| queue.broker.as_ref()).map(|broker| &broker.name);
         let named = named.filter(|name| !name.is_empty());
+        // The route of a dead-letter topic may shrink with its first dead letter.
+        if topic.is_dead_letters()
+            && let Some(group) = named.and_then(|name| group_of(name))
+            && self.directory().group(&group).is_some()
+        {
+            return Ok(group);
+        }
+
+        let route = self.topic_to_consume(caller, &topic, false).await?;
         let mut placed = route.placement.iter().map(|(name, _)| name);
         let owner = match named {
             Some(name) => {

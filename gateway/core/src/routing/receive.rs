@@ -68,7 +68,7 @@ impl AccessPoint {
         account: &Arc<Account>,
     ) -> Option<ReceiveStream> {
         let topic = Topic::from_resource(request.message_queue.as_ref()?.topic.as_ref()).ok()?;
-        let route = self.topic(caller, &topic, false).await.ok()?;
+        let route = self.topic_to_consume(caller, &topic, false).await.ok()?;
         // The poll of the named group decides when the call ends.
         request.long_polling_timeout = None;
         let mut polls = FuturesUnordered::new();
@@ -142,7 +142,7 @@ impl AccessPoint {
         {
             return Ok(name.clone());
         }
-        let route = self.topic(caller, &topic?, false).await?;
+        let route = self.topic_to_consume(caller, &topic?, false).await?;
         let placed = |name: &BrokerName| route.placement.iter().any(|(placed, _)| placed == name);
         match named {
             Some(name) if placed(&name) => Ok(name),

@@ -51,10 +51,14 @@ impl AccessPoint {
     ) -> Result<QueryRouteResponse, Refusal> {
         let topic = Topic::from_resource(request.topic.as_ref())?;
         // A user with only `Get` permission creates no topic on use, nor does a tool that sets
-        // `Scope::topic`.
-        let create = caller.scope.topic.is_none()
+        // `Scope::topic`. Both see only the dead-letter topics that exist.
+        let is_client = caller.scope.topic.is_none()
             && caller.may(&Permission::topic(topic.as_str(), Actions::PUB.or(Actions::SUB)));
-        let route = self.topic(caller, &topic, create).await?;
+        let route = if is_client {
+            self.topic_to_consume(caller, &topic, true).await?
+        } else {
+            self.topic(caller, &topic, false).await?
+        };
         let dialled = endpoints::of_caller(caller, request.endpoints.as_ref(), authority);
         let read_counts = self.inner.queue_configs.read_counts(&self.inner.forwarder, &route).await;
         let group = |name: &BrokerName| self.directory().group(name);
@@ -72,7 +76,7 @@ impl AccessPoint {
     ) -> Result<QueryAssignmentResponse, Refusal> {
         let topic = Topic::from_resource(request.topic.as_ref())?;
         let consumers = ConsumerGroup::from_resource(request.group.as_ref())?;
-        let route = self.topic(caller, &topic, false).await?;
+        let route = self.topic_to_consume(caller, &topic, false).await?;
         let inner = &self.inner;
         let share = self.share(caller, &consumers, &route).await?;
         let settings = inner

@@ -208,19 +208,20 @@ pub(crate) async fn running_info(call: &mut Call) -> Outcome {
         .filter_map(|name| Some((name.to_owned(), call.frame.field(name)?.to_owned())))
         .collect();
     let request = classic::Frame { code: call.frame.code, fields, ..Default::default() };
-    relay_to_member(call, &group, client_id, request).await
+    relay_to_member(call, &call.any_broker_group().await?, &group, client_id, request).await
 }
 
 /// Relays a request to a member of a consumer group, and returns its response.
 pub(super) async fn relay_to_member(
     call: &Call,
+    broker: &BrokerName,
     group: &ConsumerGroup,
     client_id: String,
     request: classic::Frame,
 ) -> Outcome {
     let request = Some(request);
     let relay = Relay { client_id: client_id.clone(), group: group.to_string(), request };
-    let response = call.at(&call.any_broker_group().await?, Operation::Relay(relay)).await?.frame;
+    let response = call.at(broker, Operation::Relay(relay)).await?.frame;
     let offline = || Rejection::failed(format!("The Consumer <{group}> <{client_id}> not online"));
     let classic::Frame { code, remark, body, .. } = response.ok_or_else(offline)?;
     Ok(Frame { remark, body, ..Frame::new(code) })

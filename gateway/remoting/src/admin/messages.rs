@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gateway_core::status::remoting::Rejection;
 use proto::{
-    BrokerName, ConsumerGroup, Queue, Timestamp,
+    BrokerName, ConsumerGroup, Queue, Timestamp, Topic,
     acl::Actions,
     classic::{self, Locate, Query, query::By, request::Operation},
     clock::wall_now,
@@ -21,8 +21,8 @@ use crate::{
 
 /// Timeout for the consumer's message listener.
 const CONSUME_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout of a query, which may scan queues. Clients wait longer.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(8);
+/// Timeout of a query, which may search many tiered objects. Java's client waits 18 s.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The records of a response leave room in its frame for the header.
 const RESULT_BYTES: usize = FRAME_BYTES - HEADER_BYTES;
 /// The messages that a query by id returns, whatever `maxNum` is, as in RocketMQ.
@@ -76,7 +76,8 @@ fn last_ticket(index_key: &str) -> Result<Option<u64>, Rejection> {
 pub(crate) async fn view(call: &mut Call) -> Outcome {
     call.authorize("ViewMessageById", [])?;
     let ticket = call.required::<i64>("offset")?.cast_unsigned();
-    Ok(success().with_body(by_ticket(call, ticket, "ViewMessageById", None).await?))
+    let (_, record) = by_ticket(call, ticket, "ViewMessageById", None).await?;
+    Ok(success().with_body(record))
 }
 
 /// Makes one member of a group consume a message now, regardless of the group's offset.
@@ -88,27 +89,32 @@ pub(crate) async fn consume_directly(call: &mut Call) -> Outcome {
     call.set_timeout(CONSUME_TIMEOUT);
     let ticket = Ticket::bits_in(call.text("msgId"))
         .ok_or_else(|| Rejection::invalid("msgId is not an offset message id"))?;
-    let body = by_ticket(call, ticket, "ConsumeMessageDirectly", Some(member)).await?.into();
+    let (topic, record) = by_ticket(call, ticket, "ConsumeMessageDirectly", Some(member)).await?;
+
+    // For a gRPC consumer, the leader reads the message again, by its id and the authorized topic.
+    let broker = call.broker_group().await?;
     let fields = [
         ("consumerGroup".to_owned(), group.to_string()),
-        ("brokerName".to_owned(), call.broker_group().await?.to_string()),
+        ("brokerName".to_owned(), broker.to_string()),
+        ("msgId".to_owned(), call.text("msgId").to_owned()),
+        ("topic".to_owned(), topic.to_string()),
     ];
     let request = classic::Frame {
         code: call.frame.code,
         remark: String::new(),
         fields: fields.into(),
-        body,
+        body: record.into(),
     };
-    relay_to_member(call, &group, client_id, request).await
+    relay_to_member(call, &broker, &group, client_id, request).await
 }
 
-/// The record of the message. The caller needs `Get` on its topic, or as a `member` `Sub`.
+/// The topic and record of a message. The caller needs `Get` on its topic, or as a `member` `Sub`.
 async fn by_ticket(
     call: &mut Call,
     ticket: u64,
     operation: &'static str,
     member: Option<Permission>,
-) -> Result<Vec<u8>, Rejection> {
+) -> Result<(Topic, Vec<u8>), Rejection> {
     let broker = call.broker_group().await?;
     let missing = || Rejection::failed("no message has this id; it may have expired");
     if let Some(Ticket::Timer(_) | Ticket::Half(_)) = Ticket::from_bits(ticket) {
@@ -126,7 +132,8 @@ async fn by_ticket(
     let Some((queue, Some(offset))) = found else { return Err(not_found(call, missing())) };
     let actions = if member.is_some() { Actions::SUB } else { Actions::GET };
     authorize_found(call, operation, member.into_iter().chain([on_topic(&queue.topic, actions)]))?;
-    read(call, &broker, at_offset(&queue, offset)).await?.ok_or_else(missing)
+    let record = read(call, &broker, at_offset(&queue, offset)).await?.ok_or_else(missing)?;
+    Ok((queue.topic, record))
 }
 
 /// When a queue's oldest message was stored; -1 if it has none.

@@ -6,6 +6,7 @@ mod checks;
 mod compression;
 mod consumers;
 mod dialects;
+mod direct_consumption;
 mod failover;
 mod frames;
 mod java;

@@ -73,11 +73,21 @@ async fn a_missing_object_blocks_its_queues_until_it_is_skipped() {
     site.offload(20).await;
     site.send(20..40).await;
     fs::remove_file(&object).unwrap();
-    let by_key = remoting::of_queue(12).with("key", "k2").with("maxNum", 32);
-    let by_key = by_key.with("beginTimestamp", 0).with("endTimestamp", i64::MAX);
-    let found = open_served(site.rpc().await.address()).await.ok(by_key).await;
-    assert_eq!(remoting::messages::records(found.body).len(), 8, "the other objects are searched");
+    let by_key = |most: u32| {
+        let query = remoting::of_queue(12).with("key", "k0").with("maxNum", most);
+        query.with("beginTimestamp", 0).with("endTimestamp", i64::MAX)
+    };
+
+    // The missing object has the oldest of eight matches.
+    let mut classic = open_served(site.rpc().await.address()).await;
+    let incomplete = classic.call(by_key(32)).await;
+    assert_eq!(incomplete.code, 1);
+    assert_has(&incomplete.remark, "is missing");
+    assert_eq!(remoting::messages::records(classic.ok(by_key(7)).await.body).len(), 7);
+
     assert_eq!(blocks_until_skipped(&site, &object, "is missing", 40).await, 1);
+    let mut classic = open_served(site.rpc().await.address()).await;
+    assert_eq!(remoting::messages::records(classic.ok(by_key(32)).await.body).len(), 7);
     site.cluster.finish().await;
 }
 

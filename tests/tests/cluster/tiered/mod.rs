@@ -5,6 +5,7 @@ mod steps;
 
 mod damage;
 mod expiry;
+mod long_searches;
 mod misleading_store;
 mod reads;
 mod remedies;

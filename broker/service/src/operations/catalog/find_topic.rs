@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use proto::remoting::retrying_group;
+use proto::queues::is_internal;
 use proto::v2::{MessageType, Permission};
 use proto::{Queue, Topic};
 
@@ -84,11 +84,10 @@ impl CatalogOps {
         found.ok_or_else(|| Error::TopicNotFound(topic.clone()))
     }
 
-    /// Whether this is the queue of a retry topic that has not been needed yet. It counts as empty.
-    pub(crate) fn is_future_retry_queue(&self, queue: &Queue) -> bool {
-        queue.id.0 == 0
-            && retrying_group(&queue.topic).is_some()
-            && self.view.topic(&queue.topic).is_none()
+    /// Whether this is the queue of a retry or dead-letter topic that has not been needed yet. It
+    /// counts as empty.
+    pub(crate) fn is_future_queue(&self, queue: &Queue) -> bool {
+        queue.id.0 == 0 && is_internal(&queue.topic) && self.view.topic(&queue.topic).is_none()
     }
 
     /// Maximum queues of an auto-created topic; 0 if auto-creation is disabled.

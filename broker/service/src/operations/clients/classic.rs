@@ -22,7 +22,7 @@ use crate::replica::{CLIENT_RESERVE, Error, RESPONSE_RESERVE};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Connections that one transaction check is tried at.
 const CHECK_ATTEMPTS: usize = 3;
-const CONSUME_MESSAGE_DIRECTLY: i32 = 309;
+pub(crate) const CONSUME_MESSAGE_DIRECTLY: i32 = 309;
 
 impl ClientOps {
     /// Applies an access point's announcement, and returns the connections that are over the limit.
@@ -77,10 +77,10 @@ impl ClientOps {
         self.replica.leading().map(|()| pushes)
     }
 
-    /// Sends a request to a client and returns its response; `None` if it is not connected.
+    /// Sends a request to a classic client and returns its response; `None` if it is not connected.
     pub(crate) async fn relay(
         &self,
-        relay: Relay,
+        relay: &Relay,
         deadline: Instant,
     ) -> Result<Option<Frame>, Error> {
         let consumes =
@@ -92,7 +92,7 @@ impl ClientOps {
             });
         }
         self.await_announcements().await?;
-        let mut connections = self.classic.recipients(&relay);
+        let mut connections = self.classic.recipients(relay);
         connections.sort_by_cached_key(|id| !self.classic.is_reachable(*id));
         let until = deadline.checked_sub(2 * RESPONSE_RESERVE).unwrap_or(deadline);
         for connection in connections {

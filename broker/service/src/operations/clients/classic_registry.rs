@@ -229,16 +229,21 @@ impl ClassicClients {
         content: Content,
         until: Instant,
     ) -> Option<Frame> {
+        let (id, response) = self.await_response();
+        self.lock().push(to, id, content)?;
+        timeout_at(until.into(), response).await.ok()?.ok()?
+    }
+
+    /// A new id for a request to a client, and the response that an access point relays under it.
+    pub(super) fn await_response(&self) -> (u64, oneshot::Receiver<Option<Frame>>) {
         // Random, so that a response to an earlier leader matches nothing.
         let id = rand::random::<u64>().max(1);
         let (sender, response) = oneshot::channel();
-        {
-            let mut table = self.lock();
-            table.push(to, id, content)?;
-            table.awaited.retain(|_, waiting| !waiting.is_closed());
-            table.awaited.insert(id, sender);
-        }
-        timeout_at(until.into(), response).await.ok()?.ok()?
+
+        let mut table = self.lock();
+        table.awaited.retain(|_, waiting| !waiting.is_closed());
+        table.awaited.insert(id, sender);
+        (id, response)
     }
 
     /// Sends each member of a consumer group its push, if any, once and without waiting.

@@ -20,8 +20,10 @@ pub mod registry;
 pub mod release;
 mod released;
 pub mod succession;
+mod verification;
 
 pub(crate) use channels::SessionId;
+pub(crate) use classic::CONSUME_MESSAGE_DIRECTLY;
 pub(crate) use classic_registry::{broadcasts, consumer};
 pub(crate) use filter_cache::FilterCache;
 pub(crate) use names::Names;

@@ -193,6 +193,22 @@ impl MessageOps {
         decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))
     }
 
+    /// Like [`Self::decoded_message`], for a consumer's listener. It has no receipt handle.
+    pub(crate) fn for_listener(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        entry: &QueueEntry,
+    ) -> Result<Option<v2::Message>, Error> {
+        let message = self.decoded_message(topic, queue, entry, &mut ResponseSize::unlimited())?;
+        Ok(message.map(|mut message| {
+            let system = message.system_properties.get_or_insert_default();
+            system.body_digest = Some(md5(&message.body));
+            system.delivery_attempt = Some(1);
+            message
+        }))
+    }
+
     /// A half or delayed message for operators, with its body decompressed.
     pub(crate) fn unqueued(
         &self,

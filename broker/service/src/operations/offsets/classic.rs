@@ -24,7 +24,7 @@ impl OffsetOps {
         let Queue { topic, id } = queue;
         self.await_deferred_commit(group, topic, *id, deadline).await?;
         self.replica.catch_up(deadline).await?;
-        if self.catalog.is_future_retry_queue(queue) {
+        if self.catalog.is_future_queue(queue) {
             return Ok(Some(QueueOffset(0)));
         }
         let held = self.view.queue_range(topic, *id)?;
@@ -59,7 +59,7 @@ impl OffsetOps {
             }
         }
         self.replica.catch_up(deadline).await?;
-        if self.catalog.is_future_retry_queue(&Queue { topic: topic.clone(), id: queue }) {
+        if self.catalog.is_future_queue(&Queue { topic: topic.clone(), id: queue }) {
             let empty = QueueOffset(0);
             if offset > empty {
                 return Err(Rejection::OffsetOutOfRange { min: empty, max: empty }.into());
@@ -128,7 +128,7 @@ impl OffsetOps {
         self.replica.replica_reads.is_fresh().then_some(())?;
         let queue = self.catalog.physical_queue(queue.clone()).ok()?;
         let committed = self.view.committed_offset(group, &queue.topic, queue.id);
-        committed.or_else(|| self.catalog.is_future_retry_queue(&queue).then_some(QueueOffset(0)))
+        committed.or_else(|| self.catalog.is_future_queue(&queue).then_some(QueueOffset(0)))
     }
 
     /// The group's offset as this leader has applied it. `None` if there is none, or if the commit
@@ -177,7 +177,7 @@ impl OffsetOps {
         deadline: Instant,
     ) -> Result<Response, Error> {
         self.replica.catch_up(deadline).await?;
-        if self.catalog.is_future_retry_queue(queue) {
+        if self.catalog.is_future_queue(queue) {
             return Ok(Response::default());
         }
         let held = self.view.queue_range(&queue.topic, queue.id)?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use commitlog::Bug;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
-use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
+use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
 use proto::{hop_rpc::Reader, internal::Unpoisoned};
 
 use super::{Doubt, OffsetOps};
@@ -72,6 +72,9 @@ impl OffsetOps {
     ) -> Result<QueueOffset, Error> {
         self.replica.leading()?;
         self.replica.catch_up(deadline).await?;
+        if self.catalog.is_future_queue(&Queue { topic: topic.clone(), id: queue }) {
+            return Ok(QueueOffset(0));
+        }
         self.view.queue_range(topic, queue)?;
         let committed = self.view.committed_offset(group, topic, queue).ok_or(Error::NoOffset)?;
         Ok(if Bug::B08.is_injected() { stale_offset(topic, queue, committed) } else { committed })
@@ -87,6 +90,9 @@ impl OffsetOps {
     ) -> Result<QueueOffset, Error> {
         self.replica.leading()?;
         self.replica.catch_up(deadline).await?;
+        if self.catalog.is_future_queue(&Queue { topic: topic.clone(), id: queue }) {
+            return Ok(QueueOffset(0));
+        }
         let range = self.view.queue_range(topic, queue)?;
         match spot {
             OffsetSpec::Begin => Ok(range.start),

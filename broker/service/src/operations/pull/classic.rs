@@ -75,12 +75,12 @@ impl PullOps {
         (self.view.level() >= level::CLASSIC).then_some(())?;
         self.replica.replica_reads.note_use();
         let source = self.classic_source();
-        let is_future_retry =
-            request.offset == QueueOffset(0) && self.catalog.is_future_retry_queue(&request.queue);
+        let is_future =
+            request.offset == QueueOffset(0) && self.catalog.is_future_queue(&request.queue);
         let open_with_own_filter = || {
             let queue = self.catalog.physical_queue(request.queue.clone()).ok()?;
             // The leader tracks the readers of closed topics, and knows which members broadcast.
-            if !is_future_retry && self.is_closed(&queue)?
+            if !is_future && self.is_closed(&queue)?
                 || self.catalog.has_option(&request.group, |options| options.broadcast_disabled)
                 || self.has_conflict(request, source)
                 || self.may_have_skipped(&request.group, &queue, request.offset)
@@ -97,7 +97,7 @@ impl PullOps {
             .ok()
         };
         let open = match source {
-            Source::Leader => is_future_retry.then(open_with_own_filter).flatten(),
+            Source::Leader => is_future.then(open_with_own_filter).flatten(),
             Source::Follower | Source::Unconfirmed => Some(open_with_own_filter()?),
         };
         if let Some(open) = open.as_ref().filter(|_| source != Source::Leader) {
@@ -358,22 +358,23 @@ impl PullOps {
         followers.nth(turn).map(|id| id.0)
     }
 
-    /// A retry topic that does not exist yet counts as empty. `None` if the topic exists after all.
+    /// A retry or dead-letter topic that does not exist yet counts as empty. `None` if the topic
+    /// exists after all.
     async fn pull_missing_topic(
         &self,
         request: &ClassicPull,
         queue: &Queue,
     ) -> Result<Option<Step<Box<PulledRecords>>>, Error> {
-        if self.catalog.is_future_retry_queue(queue) && Instant::now() < request.wait_until {
+        if self.catalog.is_future_queue(queue) && Instant::now() < request.wait_until {
             let waiter = self.join_waiters(&queue.topic, queue.id)?;
             // Checked after joining, so that no wake-up is missed.
             self.replica.leading()?;
-            if self.catalog.is_future_retry_queue(queue) && !self.replica.is_stopping() {
+            if self.catalog.is_future_queue(queue) && !self.replica.is_stopping() {
                 return Ok(Some(Step::Wait(waiter)));
             }
         }
         match self.catalog.existing_topic(&queue.topic, request.deadline).await {
-            Err(Error::TopicNotFound(_)) if self.catalog.is_future_retry_queue(queue) => {
+            Err(Error::TopicNotFound(_)) if self.catalog.is_future_queue(queue) => {
                 let moved = request.offset.0 > 0;
                 Ok(Some(Step::Done(without_records(Response {
                     offset: Some(0),

@@ -80,7 +80,8 @@ impl PullOps {
         format: Format,
     ) -> Result<Pulled, Error> {
         let source = self.replica.reading()?.into();
-        if source == Source::Leader {
+        // A dead-letter topic is read before it exists, and never created on use.
+        if source == Source::Leader && !pull.topic.is_dead_letters() {
             self.catalog.topic(&pull.topic, pull.deadline).await?;
         }
         let mut open = self.open_pull(pull, RESPONSE_BYTES, source)?;
@@ -149,7 +150,7 @@ impl PullOps {
                 && (open.unconfirmed.is_none() || wait_until + CONFIRM_RESERVE <= deadline);
             let topics_version = self.view.read(State::topics_version);
             let max_bytes = open.max_bytes.min(self.replica.response_allowance());
-            let found = match self.find_entries(&open.pull, source, protocol, reader, max_bytes) {
+            let found = match self.find_entries(&open.pull, source, reader, max_bytes) {
                 Ok(Found::Entries(scan)) if self.may_be_in_rollout(&open.pull) => {
                     let rescan =
                         self.rescan_in_rollout(&open.pull, source, puller, scan, max_bytes);

@@ -2,7 +2,7 @@
 
 use proto::{Filter, Queue, QueueOffset, hop_rpc::Reader, lite::is_lite, v2::Permission};
 
-use super::{PullOps, output::Protocol, source::Source};
+use super::{PullOps, source::Source};
 use crate::machine::{QueueEntry, Rejection, TopicState};
 use crate::operations::messages::Pull;
 use crate::operations::offsets::Fenced;
@@ -67,19 +67,15 @@ impl PullOps {
         &self,
         pull: &Pull,
         source: Source,
-        protocol: Protocol,
         reader: &Reader,
         max_bytes: u64,
     ) -> Result<Found, Error> {
         // Admitted afterwards, so that no entry is newer than the state that admits it.
         let found = self.scan_from(pull, max_bytes);
-        // A retry topic that does not exist yet counts as empty.
+        // A retry or dead-letter topic that does not exist yet counts as empty.
         if found.is_err()
-            && protocol == Protocol::Classic
             && pull.offset == QueueOffset(0)
-            && self
-                .catalog
-                .is_future_retry_queue(&Queue { topic: pull.topic.clone(), id: pull.queue })
+            && self.catalog.is_future_queue(&Queue { topic: pull.topic.clone(), id: pull.queue })
         {
             return Ok(Found::Nothing);
         }

@@ -22,6 +22,8 @@ use crate::tier::search::{Matches, Search};
 const MAX_CANDIDATES: usize = 10_000;
 /// Time limit of the search in objects.
 const TIER_TIMEOUT: Duration = Duration::from_secs(3);
+/// A complete search leaves one part in this many of its time for reading the matches.
+const READ_SHARE: u32 = 5;
 /// The time in a message id of the gRPC clients counts seconds from 2021 on.
 const ID_EPOCH_MS: u64 = 1_609_459_200_000;
 /// How far the clock of such a client may be ahead.
@@ -47,28 +49,15 @@ impl QueryOps {
         partial: Partial,
         deadline: Instant,
     ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
-        let mut found = self.view.entries_by_key(&query.topic, hash, MAX_CANDIDATES)?;
-        let mut more = found.len() == MAX_CANDIDATES;
-        let by_key = matches!(query.question, MessageQuery::Key(_));
-        if by_key {
-            let unindexed = self.view.entries_by_key(&query.topic, MORE_KEYS, MAX_CANDIDATES)?;
-            if !unindexed.is_empty() {
-                let view = self.view.clone();
-                let query = query.clone();
-                let (matches, is_partial) =
-                    run_blocking(move || matching(&view, &query, unindexed)).await;
-                found.extend(matches);
-                more |= is_partial;
-            }
-        }
-        found.retain(|(_, entry)| (query.from..query.until).contains(&entry.visible));
+        let (mut found, mut more) = self.local_candidates(query, hash).await?;
 
-        // A classic search reads the previous page again.
+        // A message that repeats its key is found twice.
+        let by_key = matches!(query.question, MessageQuery::Key(_));
         let enough = if by_key { 2 * query.most.clamp(1, MAX_RESULTS) } else { 1 };
         if found.len() < enough {
             let missing = enough - found.len();
-            let cold =
-                self.search_objects(query, hash, u64::MAX, missing, deadline).boxed().await?;
+            let until = step_deadline(deadline);
+            let cold = self.search_objects(query, hash, u64::MAX, missing, until).boxed().await?;
             let is_partial = cold.found.len() < missing && cold.next.is_some();
             found.extend(cold.found);
             more |= is_partial || cold.failure.is_some();
@@ -83,6 +72,65 @@ impl QueryOps {
             }
         }
         sort_newest_first(&mut found);
+        Ok((found, more))
+    }
+
+    /// The newest `enough` candidates that are `wanted`, or all if there are fewer. Fails if an
+    /// object that may hold one of them was not examined.
+    pub(super) async fn complete_candidates(
+        &self,
+        query: &Query,
+        hash: u64,
+        enough: usize,
+        wanted: impl Fn(&QueueEntry) -> bool,
+        deadline: Instant,
+    ) -> Result<Vec<(QueueId, QueueEntry)>, Error> {
+        let now = Instant::now();
+        let remaining = deadline.saturating_duration_since(now);
+        let until = now + remaining.saturating_sub(remaining / READ_SHARE);
+
+        let (mut found, _) = self.local_candidates(query, hash).await?;
+        let mut next = Some(u64::MAX);
+        loop {
+            found.retain(|(_, entry)| wanted(entry));
+            sort_newest_first(&mut found);
+            let Some(below) = next.filter(|_| found.len() < enough) else { return Ok(found) };
+
+            if Instant::now() >= until {
+                let why = "the objects of the time range were not searched in time; search a \
+                           shorter one, or use RaftMQ's mqadmin, which searches all";
+                return Err(TierError(why.into()).into());
+            }
+            let missing = enough - found.len();
+            let cold = self.search_objects(query, hash, below, missing, until).boxed().await?;
+            if let Some(error) = cold.failure {
+                return Err(error.into());
+            }
+            found.extend(cold.found);
+            next = cold.next;
+        }
+    }
+
+    /// The candidates that are not offloaded. Also returns whether there may be more of them.
+    async fn local_candidates(
+        &self,
+        query: &Query,
+        hash: u64,
+    ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
+        let mut found = self.view.entries_by_key(&query.topic, hash, MAX_CANDIDATES)?;
+        let mut more = found.len() == MAX_CANDIDATES;
+        if matches!(query.question, MessageQuery::Key(_)) {
+            let unindexed = self.view.entries_by_key(&query.topic, MORE_KEYS, MAX_CANDIDATES)?;
+            if !unindexed.is_empty() {
+                let view = self.view.clone();
+                let query = query.clone();
+                let (matches, is_partial) =
+                    run_blocking(move || matching(&view, &query, unindexed)).await;
+                found.extend(matches);
+                more |= is_partial;
+            }
+        }
+        found.retain(|(_, entry)| (query.from..query.until).contains(&entry.visible));
         Ok((found, more))
     }
 
@@ -106,7 +154,7 @@ impl QueryOps {
             }
         };
         let Matches { mut found, examined, next, failure } =
-            self.search_objects(query, hash, below, enough, deadline).await?;
+            self.search_objects(query, hash, below, enough, step_deadline(deadline)).await?;
         // The store is down, or the caller would get no further.
         if let Some(error) = failure.clone().filter(|_| examined == 0) {
             return Err(error.into());
@@ -122,7 +170,7 @@ impl QueryOps {
         hash: u64,
         below: u64,
         enough: usize,
-        deadline: Instant,
+        until: Instant,
     ) -> Result<Matches, Error> {
         let tiered = self.view.read(|state| {
             state.catalog.topics.id(&query.topic).filter(|id| !state.tier.cold(*id).is_empty())
@@ -130,10 +178,14 @@ impl QueryOps {
         let Some(topic) = tiered else { return Ok(Matches::default()) };
         let likely = likely_time(query).filter(|_| below == u64::MAX);
         let search = Search { topic, hash, times: query.from..query.until, below, likely, enough };
-        let now = Instant::now();
-        let until = now + TIER_TIMEOUT.min(deadline.saturating_duration_since(now) / 2);
         Ok(self.view.require_tier()?.search(&search, until).await?)
     }
+}
+
+/// The end of a search in objects that the caller can continue.
+fn step_deadline(deadline: Instant) -> Instant {
+    let now = Instant::now();
+    now + TIER_TIMEOUT.min(deadline.saturating_duration_since(now) / 2)
 }
 
 /// When a message with the query's id was probably sent. A gRPC client writes that into the id, and

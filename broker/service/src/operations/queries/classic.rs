@@ -3,8 +3,10 @@
 use std::time::Instant;
 
 use proto::classic::Stored;
+use proto::internal::ErrorChain;
 use proto::remoting::{Search, Ticket};
 use proto::{Filter, Queue, QueueOffset, TagFilter, Topic};
+use tracing::warn;
 
 use super::QueryOps;
 use super::query::Partial;
@@ -76,6 +78,14 @@ impl QueryOps {
             // Tools ask every broker group of the cluster.
             Err(Error::TopicNotFound(_) | Error::Rejected(Rejection::QueueNotFound { .. })) => {
                 return Ok(Vec::new());
+            }
+            Err(error @ Error::Tier(_)) => {
+                warn!(
+                    topic = %query.topic,
+                    error = %ErrorChain(&error),
+                    "classic query failed; Apache's client shows no message of this broker group"
+                );
+                return Err(error);
             }
             found => found?,
         };

@@ -4,6 +4,7 @@ mod browse;
 mod by_key;
 mod classic;
 mod consumed_at;
+mod direct;
 mod known_ids;
 mod lost;
 mod lost_queue;

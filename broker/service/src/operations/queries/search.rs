@@ -7,7 +7,6 @@ use proto::remoting::Search;
 use proto::{QueueId, Timestamp, tag_hash};
 
 use super::QueryOps;
-use super::query::Partial;
 use super::query::{Found, MAX_RESULTS, MessageQuery, Query, may_match, scan};
 use crate::machine::QueueEntry;
 use crate::operations::messages::Body;
@@ -41,8 +40,10 @@ impl QueryOps {
         let is_left = move |entry: &QueueEntry| start.is_none_or(|start| age(entry) >= age(&start));
         let hash = tag_hash(&search.text);
         let by_tag = search.by_tag;
-        let (mut candidates, _) = if !by_tag && !query.topic.is_dead_letters() {
-            self.candidates(&query, hash, Partial::Refused, deadline).await?
+        let mut candidates = if !by_tag && !query.topic.is_dead_letters() {
+            // The previous page is read again.
+            let enough = if start.is_some() { 2 * most } else { most };
+            self.complete_candidates(&query, hash, enough, is_left, deadline).await?
         } else {
             let view = self.view.clone();
             let query = query.clone();
@@ -53,7 +54,7 @@ impl QueryOps {
                 // The previous page is among them.
                 scan(&view, &query, 2 * most, |entry| is_left(entry) && matches(entry))
             };
-            run_blocking(scan).await?
+            run_blocking(scan).await?.0
         };
         candidates.retain(|(_, entry)| is_left(entry));
         candidates.sort_by_key(|(_, entry)| age(entry));
