@@ -1,6 +1,5 @@
 //! A message that crashes its consumer takes no others with it.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -8,10 +7,10 @@ use futures::future::join_all;
 use proto::v2::{self, MessageType};
 use tests::classic::Connection;
 use tests::cluster::DRAIN;
-use tests::rpc::{Rpc, Telemetry, duration, resource};
+use tests::rpc::{Rpc, Telemetry, duration};
 use tests::{Cluster, eventually};
 
-use super::{admin, entry, group, push_request, send, stored};
+use super::{admin, entry, group, push_request, push_settings, send, stored};
 use crate::remoting::messages::records;
 use crate::remoting::{open_served, pop};
 
@@ -51,7 +50,7 @@ impl<'a> Process<'a> {
         let link = match kind {
             Kind::Simple => Link::Grpc(rpc, None),
             Kind::Push => {
-                let stream = rpc.telemetry(push_settings(group)).await.expect("settings").1;
+                let stream = rpc.telemetry(push_settings(group, TOPIC)).await.expect("settings").1;
                 Link::Grpc(rpc, Some(stream))
             }
             Kind::Pop => Link::Classic(open_served(address).await),
@@ -121,20 +120,6 @@ impl<'a> Process<'a> {
     }
 }
 
-fn push_settings(group: &str) -> v2::Settings {
-    let entry = v2::SubscriptionEntry { topic: Some(resource(TOPIC)), expression: None };
-    let subscription = v2::Subscription {
-        group: Some(resource(group)),
-        subscriptions: vec![entry],
-        ..Default::default()
-    };
-    v2::Settings {
-        client_type: Some(v2::ClientType::PushConsumer.into()),
-        pub_sub: Some(v2::settings::PubSub::Subscription(subscription)),
-        ..Default::default()
-    }
-}
-
 fn offset(message: &v2::Message) -> u64 {
     let system = message.system_properties.as_ref().expect("system properties");
     system.queue_offset().try_into().expect("an offset")
@@ -145,12 +130,11 @@ async fn start(messages: u64) -> Cluster {
     let cluster = Cluster::of(1).set("limits.invisible_min", "1s").start().await;
     cluster.topic_of(TOPIC, 1, MessageType::Fifo).await;
 
-    let number = Cell::new(0);
-    let count = usize::try_from(messages).expect("a small number");
-    send(&cluster, &cluster.producer(TOPIC), count, |system| {
-        system.message_group = Some(number.replace(number.get() + 1).to_string());
-    })
-    .await;
+    let producer = cluster.producer(TOPIC);
+    for number in 0..messages {
+        send(&cluster, &producer, 1, |system| system.message_group = Some(number.to_string()))
+            .await;
+    }
     cluster
 }
 
