@@ -17,12 +17,12 @@ from pathlib import Path
 import install
 from cluster import Failed
 
-from . import catalog, figures, records, script, summary, verdict
+from . import backlog, catalog, figures, records, script, summary, verdict
 from .drivers import install_clients
 from .figures import Findings
 from .history import History
 from .records import REFERENCES, RELEASE, ROCKETMQ
-from .script import Event
+from .script import Consumer, Event, Script
 from .trial import HISTORY_FILE, SETUP_FILE, Setup
 
 BUILD = "build"
@@ -55,17 +55,16 @@ def arguments() -> argparse.Namespace:
     return args
 
 
-def setup_of(system: str, args: argparse.Namespace) -> Setup:
+def chosen_consumers(whole: Script, args: argparse.Namespace) -> list[Consumer]:
     patterns = args.applications or ["*"]
-    consumers = [
-        consumer for consumer in catalog.CONSUMERS if any(fnmatchcase(consumer.name, pattern) for pattern in patterns)
-    ]
-    if not consumers:
-        raise Failed(f"no application matches {patterns}")
+    return [consumer for consumer in whole.consumers if any(fnmatchcase(consumer.name, name) for name in patterns)]
 
-    topics = [topic for topic in catalog.TOPICS if any(topic.name in consumer.topics for consumer in consumers)]
+
+def setup_of(whole: Script, system: str, args: argparse.Namespace) -> Setup:
+    consumers = chosen_consumers(whole, args)
+    topics = [topic for topic in whole.topics if any(topic.name in consumer.topics for consumer in consumers)]
     binaries = {BUILD: args.binaries, RELEASE: args.release, ROCKETMQ: None}[system]
-    return Setup(binaries, args.work, topics, consumers, args.events or script.order(args.seed))
+    return Setup(binaries, args.work, topics, consumers, args.events or whole.events)
 
 
 def run_trial(setup: Setup, directory: Path) -> None:
@@ -94,28 +93,29 @@ def evaluate(directory: Path) -> tuple[Setup, History, dict[str, Findings]]:
     return setup, history, results
 
 
-def is_whole(setup: Setup, seed: int) -> bool:
-    return setup.events == script.order(seed) and setup.consumers == list(catalog.CONSUMERS)
+def is_whole(setup: Setup, whole: Script) -> bool:
+    return setup.events == whole.events and setup.consumers == list(whole.consumers)
 
 
-def record(system: str, directory: Path, seed: int) -> None:
+def record(system: str, directory: Path, whole: Script) -> None:
     setup, _, results = evaluate(directory)
-    if is_whole(setup, seed):
-        records.write(seed, system, {name: findings.figures() for name, findings in results.items()})
-        print(f"recorded {system} for seed {seed}")
+    if is_whole(setup, whole):
+        records.write(whole, system, {name: findings.figures() for name, findings in results.items()})
+        print(f"recorded {system} for {whole.name}")
     else:
         print(f"{system}, not recorded:\n{summary.figures(results)}")
 
 
-def judge(directory: Path, seed: int) -> bool:
+def judge(directory: Path, whole: Script) -> bool:
     setup, history, results = evaluate(directory)
-    excuses = verdict.parse_excuses(EXCEPTIONS.read_text())
     table = {name: findings.figures() for name, findings in results.items()}
-    excesses = verdict.compare(table, [records.read(seed, system) for system in REFERENCES], excuses)
+    excuses = verdict.parse_excuses(EXCEPTIONS.read_text())
+    excuses = [excuse for excuse in excuses if any(fnmatchcase(name, excuse.pattern) for name in table)]
+    excesses = verdict.compare(table, [records.read(whole, system) for system in REFERENCES], excuses)
     print(summary.excesses(history, results, excesses), end="")
 
     idle = []
-    if is_whole(setup, seed):
+    if is_whole(setup, whole):
         print(summary.unused(excuses, excesses), end="")
         # A producer that never sends would leave its consumers nothing to miss.
         idle = [name for name, findings in results.items() if findings.messages == 0]
@@ -127,27 +127,41 @@ def judge(directory: Path, seed: int) -> bool:
     return failures == 0
 
 
-def main(args: argparse.Namespace) -> bool:
+def run_script(whole: Script, args: argparse.Namespace) -> bool:
     names = {system: args.name if system == BUILD else system for system in args.systems}
-    directories = {system: args.work / "runs" / f"seed-{args.seed}-{name}" for system, name in names.items()}
-    setups = [setup_of(system, args) for system in directories]
-
-    # A missing record should not show only after the run.
-    if BUILD in args.systems:
-        for system in set(REFERENCES) - set(args.systems):
-            records.read(args.seed, system)
+    directories = {system: args.work / "runs" / f"{whole.name}-{name}" for system, name in names.items()}
+    setups = [setup_of(whole, system, args) for system in directories]
 
     if not args.again:
-        install_clients(args.work)
-        if ROCKETMQ in args.systems:
-            install.build("rocketmq", args.work)
         with ThreadPoolExecutor() as pool:
             list(pool.map(run_trial, setups, directories.values()))
 
     for system in REFERENCES:
         if system in directories:
-            record(system, directories[system], args.seed)
-    return BUILD not in directories or judge(directories[BUILD], args.seed)
+            record(system, directories[system], whole)
+    return BUILD not in directories or judge(directories[BUILD], whole)
+
+
+def main(args: argparse.Namespace) -> bool:
+    # The backlog has no events.
+    scripts = [catalog.script_of(args.seed), *([] if args.events else [backlog.SCRIPT])]
+    scripts = [whole for whole in scripts if chosen_consumers(whole, args)]
+    if not scripts:
+        raise Failed(f"no application matches {args.applications}")
+
+    # A missing record should not show only after the run.
+    if BUILD in args.systems:
+        for whole in scripts:
+            for system in set(REFERENCES) - set(args.systems):
+                records.read(whole, system)
+
+    if not args.again:
+        install_clients(args.work)
+        if ROCKETMQ in args.systems:
+            install.build("rocketmq", args.work)
+
+    verdicts = [run_script(whole, args) for whole in scripts]
+    return all(verdicts)
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ import itertools
 import threading
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -17,6 +18,7 @@ from .script import (
     Consumer,
     Kill,
     Look,
+    SlowStart,
     Start,
     Step,
     Stop,
@@ -35,6 +37,7 @@ AWAIT_MS = 5000
 INVISIBLE_MS = 15_000
 RECEIVE_SIZE = 16
 RECEIVE_RETRY_SECONDS = 1
+BACKLOG_SENDS_AT_ONCE = 16
 
 
 def _keep_starting(start: Callable[[], object], history: History, errors: list[Error]) -> None:
@@ -61,6 +64,17 @@ class RunningProducer:
         self._stopping = threading.Event()
 
     def start(self) -> None:
+        self._start_client()
+        threading.Thread(target=self._send_until_stopped, daemon=True).start()
+
+    def send_backlog(self, count: int) -> None:
+        """Sends this many messages as fast as it can, and stops."""
+        self._start_client()
+        with ThreadPoolExecutor(BACKLOG_SENDS_AT_ONCE) as pool:
+            list(pool.map(self._send, (Message(self.topic.name, number) for number in range(count))))
+        self.stop()
+
+    def _start_client(self) -> None:
         name = self.topic.producer
         verdict = "commit" if self.topic.type == TopicType.TRANSACTION else None
         fields = {"group": name, "instance": name, "topics": [self.topic.name], "vip": self.topic.vip}
@@ -71,7 +85,6 @@ class RunningProducer:
             self._history,
             self._log.errors,
         )
-        threading.Thread(target=self._send_until_stopped, daemon=True).start()
 
     def stop(self) -> None:
         """Ends the sends. The producer still responds to transaction checks."""
@@ -153,6 +166,7 @@ class RunningConsumer:
         # hosts. A broadcasting consumer finds its stored offsets by that id. A job gets a new one
         # for each run, by default.
         client_id = {"broadcasting": self.consumer.name, "job": None}.get(kind.name, instance.name)
+        work = {"work_ms": start.work_ms} if isinstance(start, SlowStart) else {}
         topic, expression = next(iter(start.subscriptions.items()))
         instance.driver.call(
             kind.command,
@@ -165,6 +179,7 @@ class RunningConsumer:
             fail_tag=start.fail_tag,
             await_ms=AWAIT_MS,
             **kind.options,
+            **work,
         )
         self._log.versions.append(Version(self._history.now(), start))
         self._instances.append(instance)
@@ -214,7 +229,8 @@ class RunningConsumer:
             self._note_error(report["error"])
         else:
             message = Message.parse(report["message"]["body"])
-            self._log.deliveries.append(Delivery(self._history.now(), message, report.get("rejected", False)))
+            rejected = report.get("rejected", False)
+            self._log.deliveries.append(Delivery(self._history.now(), message, rejected, report["client"]))
 
     def _note_error(self, text: str) -> None:
         self._log.errors.append(Error(self._history.now(), text))

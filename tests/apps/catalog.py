@@ -9,12 +9,14 @@ from .script import (
     Library,
     Look,
     Plan,
+    Script,
     Start,
     Step,
     Stop,
     Topic,
     TopicType,
     Wait,
+    order,
 )
 
 JAVA_4, JAVA_5, GO, GRPC_JAVA, GRPC_GO, GRPC_PYTHON = Library
@@ -221,3 +223,7 @@ CONSUMERS = (
     *_changed_topics(),
     *_late_starts(),
 )
+
+
+def script_of(seed: int) -> Script:
+    return Script(f"seed-{seed}", TOPICS, CONSUMERS, order(seed))

@@ -130,9 +130,10 @@ def of_consumer(history: History, log: ConsumerLog) -> Findings:
 
     # A wait shows one queue that stalls. A gap also shows the time in which no send succeeded.
     gaps = _gaps(history, list(first_deliveries.values()), "no new message came")
+    due = {message: max(send.at, log.resumed_at) for message, send in must_get.items()}
     waits = [
-        Finding(send.at, message.body, max(0, round(history.uptime(send.at, first_deliveries[message]))))
-        for message, send in must_get.items()
+        Finding(since, message.body, max(0, round(history.uptime(since, first_deliveries[message]))))
+        for message, since in due.items()
         if message in first_deliveries
     ]
     by_figure = {

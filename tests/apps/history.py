@@ -43,6 +43,8 @@ class Delivery:
     message: Message
     # The listener failed, and asked for a retry.
     rejected: bool = False
+    # The instance whose listener got it.
+    member: str = ""
 
 
 @dataclass(frozen=True)
@@ -82,6 +84,8 @@ class ConsumerLog:
     versions: list[Version] = field(default_factory=list)
     deliveries: list[Delivery] = field(default_factory=list)
     errors: list[Error] = field(default_factory=list)
+    # When it began to drain a backlog. The wait for a message counts from then at the earliest.
+    resumed_at: float = 0
 
 
 @dataclass

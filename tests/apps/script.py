@@ -83,6 +83,13 @@ class Start:
     fail_tag: str | None = None
 
 
+@dataclass(frozen=True, kw_only=True)
+class SlowStart(Start):
+    """Starts an instance whose listener takes this long for each message."""
+
+    work_ms: int
+
+
 @dataclass(frozen=True)
 class Stop:
     """Shuts the oldest instance down."""
@@ -147,6 +154,16 @@ class Consumer:
     @property
     def topics(self) -> set[str]:
         return {topic for step in self.steps if isinstance(step, Start) for topic in step.subscriptions}
+
+
+@dataclass(frozen=True)
+class Script:
+    """The applications and events of one run. The references have a record for each name."""
+
+    name: str
+    topics: tuple[Topic, ...]
+    consumers: tuple[Consumer, ...]
+    events: list[Event]
 
 
 def order(seed: int) -> list[Event]:

@@ -92,6 +92,12 @@ class FiguresTest(unittest.TestCase):
         log.deliveries.append(Delivery(130, Message(TOPIC, 0)))
         self.assertEqual(faults(log), {"pause": 120})
 
+    def test_a_backlog_waits_only_from_the_start_of_its_drain(self):
+        log = consumer([])
+        log.resumed_at = 500
+        log.deliveries = [Delivery(507, Message(TOPIC, number)) for number in range(COUNT)]
+        self.assertEqual(faults(log), {"pause": 7})
+
     def test_a_producer_that_never_recovers_has_a_pause(self):
         history = history_of_sends()
         history.producers[TOPIC].stopped_at = 429

@@ -13,7 +13,7 @@ from pathlib import Path
 import isolation
 from cluster import Cluster, Failed
 
-from . import figures
+from . import backlog, figures
 from .applications import RunningConsumer, RunningProducer
 from .drivers import Drivers
 from .history import History, Outage
@@ -65,23 +65,16 @@ class Trial:
         self.history = History()
         self._setup = setup
         self._servers = servers
-        self._drivers = drivers
         self._producers = [RunningProducer(topic, drivers, self.history) for topic in setup.topics]
         self._consumers = [RunningConsumer(consumer, drivers, self.history) for consumer in setup.consumers]
         self._pool = ThreadPoolExecutor(len(setup.topics) + len(setup.consumers))
 
-    def run(self) -> None:
+    def run(self) -> History:
         self._begin()
         for event in self._setup.events:
             self._go_through(event)
         self._end()
-
-        crashed = [driver.name for driver in self._drivers.started if driver.has_crashed]
-        if crashed:
-            raise Failed(f"client processes have crashed: {crashed}")
-        for cluster in self._servers.groups.values():
-            # This fails if a server has ended.
-            cluster.until(lambda: None)
+        return self.history
 
     def _note(self, event: Event) -> None:
         self.history.events[event] = self.history.now()
@@ -185,6 +178,15 @@ class Trial:
         print(f"{self.history.now():4.0f} s  end", flush=True)
 
 
+def _check_processes(servers: Servers, drivers: Drivers) -> None:
+    crashed = [driver.name for driver in drivers.started if driver.has_crashed]
+    if crashed:
+        raise Failed(f"client processes have crashed: {crashed}")
+    for cluster in servers.groups.values():
+        # This fails if a server has ended.
+        cluster.until(lambda: None)
+
+
 def main(directory: Path) -> None:
     setup: Setup = pickle.loads((directory / SETUP_FILE).read_bytes())
     isolation.set_up(LIMIT_SECONDS)
@@ -196,9 +198,14 @@ def main(directory: Path) -> None:
             cleanup.callback(cluster.close)
 
         servers.start()
-        trial = Trial(setup, servers, Drivers(clients, setup.work, servers.addresses))
-        trial.run()
-        (directory / HISTORY_FILE).write_bytes(pickle.dumps(trial.history))
+        drivers = Drivers(clients, setup.work, servers.addresses)
+        if backlog.TOPIC in setup.topics:
+            history = backlog.run(setup.consumers, servers, drivers)
+        else:
+            history = Trial(setup, servers, drivers).run()
+
+        _check_processes(servers, drivers)
+        (directory / HISTORY_FILE).write_bytes(pickle.dumps(history))
 
 
 if __name__ == "__main__":

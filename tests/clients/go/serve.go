@@ -56,6 +56,7 @@ type command struct {
 	RecallHandle string            `json:"recall_handle"`
 	FailAttempts int               `json:"fail_attempts"`
 	FailBody     *string           `json:"fail_body"`
+	WorkMs       int64             `json:"work_ms"`
 }
 
 type fields map[string]interface{}
@@ -169,6 +170,7 @@ func listener(c *command) mq.MessageListener {
 	var lock sync.Mutex
 	deliveries := map[string]int{}
 	return &mq.FuncMessageListener{Consume: func(message *mq.MessageView) mq.ConsumerResult {
+		time.Sleep(time.Duration(c.WorkMs) * time.Millisecond)
 		lock.Lock()
 		defer lock.Unlock()
 		report("received", fields{"client": c.Client, "message": view(message)})

@@ -6,6 +6,7 @@ The commands and the answers are described in tests/clients/README.md.
 import json
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from rocketmq import (ClientConfiguration, ConsumeResult, Credentials, FilterExpression, Message,
@@ -52,6 +53,7 @@ class Listener(MessageListener):
         self.lock, self.times = threading.Lock(), {}
 
     def consume(self, message):
+        time.sleep(self.command.get("work_ms", 0) / 1000)
         with self.lock:
             times = self.times[message.message_id] = self.times.get(message.message_id, 0) + 1
         failing = self.command.get("fail_body") in (None, message.body.decode())

@@ -154,6 +154,14 @@ final class Serve {
         clients.put(text(command, "client"), builder.build());
     }
 
+    private static void work(JsonObject command) {
+        try {
+            Thread.sleep(number(command, "work_ms", 0));
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
     private void push(JsonObject command) throws Exception {
         String failBody = text(command, "fail_body");
         Map<String, Integer> seen = new ConcurrentHashMap<>();
@@ -169,6 +177,7 @@ final class Serve {
         }
         if (given(command, "listener")) {
             builder.setMessageListener(message -> {
+                work(command);
                 JsonObject event = event(command, message);
                 boolean failing = failBody == null
                     || failBody.equals(text(event.getAsJsonObject("message"), "body"));
