@@ -1,6 +1,6 @@
 //! Compares the builds and settings of this broker group's replicas, for the metrics and the log.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use gateway::{AdminFanout, RemoteDirectory};
 use proto::admin::{
@@ -11,14 +11,20 @@ use tokio::time::sleep;
 use tonic::Request;
 use tracing::{info, warn};
 
+use super::advertised::AddressCheck;
 use crate::operations::Broker;
 
 /// The time that a starting node gets to learn its peers' addresses.
 const FIRST_DELAY: Duration = Duration::from_secs(2);
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs until dropped, on every replica.
-pub(super) async fn run(broker: Arc<Broker>, admin: AdminFanout<Arc<RemoteDirectory>>) {
+/// Runs until dropped, on every replica. `listener` is the address of its first listener.
+pub(super) async fn run(
+    broker: Arc<Broker>,
+    admin: AdminFanout<Arc<RemoteDirectory>>,
+    listener: SocketAddr,
+) {
+    let mut addresses = AddressCheck::new(listener);
     let mut previous = Vec::new();
     sleep(FIRST_DELAY).await;
     loop {
@@ -36,6 +42,7 @@ pub(super) async fn run(broker: Arc<Broker>, admin: AdminFanout<Arc<RemoteDirect
             keep_unverified(&previous, &mut comparison);
             broker.replica.metrics.differences.update(&comparison);
             log_changes(&previous, &comparison.differences);
+            addresses.update(&broker, &comparison).await;
             previous = comparison.differences;
         }
         sleep(INTERVAL).await;

@@ -75,7 +75,7 @@ impl NodeEndpoints {
 
     fn lacks_name_server(&self) -> bool {
         let replica = &self.broker.replica;
-        let is_configured = !replica.effective_config().config.namesrv.0.is_empty();
+        let is_configured = !replica.name_servers.current().is_empty();
 
         is_configured && !replica.metrics.name_servers.is_registered()
     }

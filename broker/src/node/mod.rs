@@ -1,5 +1,6 @@
 //! The process: start-up and shutdown, backup, registration and HTTP endpoints.
 
+mod advertised;
 mod backup;
 mod balance;
 mod catch_up;
@@ -9,6 +10,7 @@ pub(crate) mod endpoints;
 mod flush;
 mod full_disk;
 pub(crate) mod leadership;
+mod name_servers;
 mod peer_security;
 pub(crate) mod registration;
 mod registration_service;

@@ -5,6 +5,7 @@
 //! every change if it is of an older release. An unreachable one blocks nothing: it has its own
 //! task, which retries.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -62,26 +63,75 @@ impl Registration {
     /// Registers until the returned tasks are dropped. `reached` changes when a NameServer becomes
     /// reachable.
     pub fn start(&self, reached: &watch::Receiver<u64>) -> JoinSet<()> {
-        self.start_reporters(reached).tasks
+        let (_, fixed_list) = watch::channel(self.name_servers.clone());
+        self.start_reporters(fixed_list, reached.clone()).tasks
     }
 
-    pub(crate) fn start_reporters(&self, reached: &watch::Receiver<u64>) -> Reporters {
+    /// Like [`Self::start`], but with a list of NameServers that can change.
+    pub(crate) fn start_reporters(
+        &self,
+        name_servers: watch::Receiver<Vec<String>>,
+        reached: watch::Receiver<u64>,
+    ) -> Reporters {
+        let (publisher, attempted) = watch::channel(Vec::new());
         let mut tasks = JoinSet::new();
-        let mut attempted = Vec::new();
-        for address in &self.name_servers {
-            let reporter = Reporter {
-                registration: self.clone(),
-                address: address.clone(),
-                feed: RouteFeed::default(),
-                accepts_changes: false,
-                attempted_version: watch::Sender::new(None),
-                refusal: None,
-                unreachable: false,
-            };
-            attempted.push(reporter.attempted_version.subscribe());
-            tasks.spawn(reporter.run(reached.clone()));
-        }
+        tasks.spawn(self.clone().run_reporters(name_servers, reached, publisher));
         Reporters { tasks, attempted }
+    }
+
+    /// Keeps one task running for each NameServer in the list.
+    ///
+    /// A removed NameServer is left to time this node out. After a deregistration it would refuse
+    /// this process for good, also if it is added again, or stays in the list under another name.
+    async fn run_reporters(
+        self,
+        mut name_servers: watch::Receiver<Vec<String>>,
+        reached: watch::Receiver<u64>,
+        attempted: watch::Sender<Vec<AttemptedVersion>>,
+    ) {
+        let mut running = BTreeMap::<String, (JoinSet<()>, AttemptedVersion)>::new();
+        loop {
+            let addresses = name_servers.borrow_and_update().clone();
+            for address in &addresses {
+                running
+                    .entry(address.clone())
+                    .or_insert_with(|| self.start_reporter(address, reached.clone()));
+            }
+
+            let removed: Vec<_> =
+                running.extract_if(.., |address, _| !addresses.contains(address)).collect();
+            for (address, (mut task, _)) in removed {
+                // The task ends first, or it could record its state again.
+                task.shutdown().await;
+                self.broker.replica.metrics.name_servers.remove(&address);
+            }
+            attempted.send_replace(running.values().map(|(_, version)| version.clone()).collect());
+
+            if name_servers.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    fn start_reporter(
+        &self,
+        address: &str,
+        reached: watch::Receiver<u64>,
+    ) -> (JoinSet<()>, AttemptedVersion) {
+        let (attempted_version, attempted) = watch::channel(None);
+        let reporter = Reporter {
+            registration: self.clone(),
+            address: address.to_owned(),
+            feed: RouteFeed::default(),
+            accepts_changes: false,
+            attempted_version,
+            refusal: None,
+            unreachable: false,
+        };
+
+        let mut task = JoinSet::new();
+        task.spawn(reporter.run(reached));
+        (task, attempted)
     }
 
     /// Removes this node from all routes, with a timeout. An unreachable NameServer times the node
@@ -213,24 +263,28 @@ impl Registration {
     }
 }
 
+/// Watches [`Reporter::attempted_version`].
+type AttemptedVersion = watch::Receiver<Option<u64>>;
+
 /// The registration tasks of all NameServers. They end when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Reporters {
     tasks: JoinSet<()>,
-    attempted: Vec<watch::Receiver<Option<u64>>>,
+    attempted: watch::Receiver<Vec<AttemptedVersion>>,
 }
 
 impl Reporters {
     /// On the leader, waits until each NameServer has the current topics or is unreachable, for at
     /// most [`REQUEST_TIMEOUT`]. A NameServer keeps the last topics of a group that has stopped.
-    pub(crate) async fn flush(&mut self, broker: &Broker) {
+    pub(crate) async fn flush(&self, broker: &Broker) {
         if !broker.role().borrow().is_leader() {
             return;
         }
         let is_current =
             |version: &Option<u64>| *version == Some(broker.view().read(State::topics_version));
+        let versions = self.attempted.borrow().clone();
         let all_attempted = async {
-            for attempted in &mut self.attempted {
+            for mut attempted in versions {
                 // An error means that the task has ended, and has logged why.
                 let _ = attempted.wait_for(is_current).await;
             }

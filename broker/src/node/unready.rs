@@ -13,6 +13,7 @@ use gateway::internal::{is_known_leaderless, release_clients};
 use gateway::{Directory, Gateway, RemoteDirectory};
 use proto::BrokerName;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
@@ -29,7 +30,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct ThisNode {
     pub(super) group: BrokerName,
     pub(super) id: u64,
-    pub(super) name_servers: Vec<String>,
+    pub(super) name_servers: watch::Receiver<Vec<String>>,
 }
 
 /// Runs until the node stops. One that has not been ready yet is left alone: no balancer sends it
@@ -71,7 +72,8 @@ async fn is_group_down(directory: &RemoteDirectory, node: &ThisNode, unready: Du
     let Some(view) = directory.group(&node.group) else { return false };
     if view.leader_id == Some(node.id) {
         // A NameServer that can be reached would have named a successor.
-        let probes = join_all(node.name_servers.iter().map(|address| probe(address))).await;
+        let name_servers = node.name_servers.borrow().clone();
+        let probes = join_all(name_servers.iter().map(|address| probe(address))).await;
         return probes.iter().any(Result::is_ok);
     }
     let Some(leader) = view.leader.as_ref().filter(|_| unready < STALE_LEADER_TIME) else {

@@ -97,13 +97,15 @@ pub(super) fn broker_groups(groups: &[Group]) -> Check {
     let mut check = Check::new("Replicas up", share(up, replicas.len()), UNKNOWN);
     for group in groups {
         let name = group.name();
-        if group.leader().is_none() {
+        if group.has_unreached_leader() {
+            check.report(Level::Critical, "**The leader of {0} is not reached at its advertised address.** Requests cannot be forwarded to it.", &[&name]);
+        } else if group.leader().is_none() {
             check.report(
                 Level::Critical,
                 "**Broker group {0} has no leader.** It serves no sends or receives.",
                 &[&name],
             );
-        } else if !group.is_complete() {
+        } else if !group.has_all_running() {
             check.report(Level::Warning, "**Broker group {0} is missing a replica.** Start or replace it before another fails.", &[&name]);
         } else if group.replication_lag() > REPLICA_BEHIND_BYTES {
             let lag = format::bytes(group.replication_lag());

@@ -28,6 +28,8 @@ pub(super) struct Replica {
     /// `None` if the node was not queried.
     stats: Option<Result<BrokerStatsResponse, Problem>>,
     reported_down: bool,
+    /// A peer knows that it runs, but fails to reach its advertised address.
+    is_unreached: bool,
 }
 
 /// A broker group's standbys, and what the best of them lacks.
@@ -58,7 +60,7 @@ impl Group {
                 None
             };
             let reported_down = status.down_node_ids.contains(&node.node_id);
-            Replica { node: node.clone(), stats, reported_down }
+            Replica { node: node.clone(), stats, reported_down, is_unreached: false }
         }));
         let (raft, replicas) = join!(raft, replicas);
         let mut group = Self { status, raft, replicas };
@@ -68,6 +70,33 @@ impl Group {
         let is_standby = |node: &NodeStatus| standbys.contains(&node.node_id);
         group.raft.members.retain(|peer| !peer.node.as_ref().is_some_and(is_standby));
         group
+    }
+
+    pub(super) fn note_unreached(&mut self, compared: &[ReplicaComparison]) {
+        let own = compared.iter().filter(|group| group.broker_name == self.status.broker_name);
+        let probes = own.flat_map(|group| &group.unreached).flat_map(|address| &address.probes);
+        for probe in probes.filter(|probe| ![0, probe.node_id].contains(&probe.from_node_id)) {
+            for replica in &mut self.replicas {
+                replica.is_unreached |= replica.node.node_id == probe.node_id;
+            }
+        }
+    }
+
+    pub(super) fn has_unreached_leader(&self) -> bool {
+        let is_leader = |replica: &&Replica| replica.node.node_id == self.status.leader_id;
+        self.replicas.iter().filter(is_leader).any(|leader| leader.is_unreached && !leader.is_up())
+    }
+
+    /// Whether the leader lacks no replica, and those that do not respond here are known to run.
+    pub(super) fn has_all_running(&self) -> bool {
+        let is_leader = |node: &NodeStatus| node.node_id == self.raft.leader_id;
+        let is_running = |replica: &Replica| replica.is_up() || replica.is_unreached;
+        self.replicas.iter().all(|replica| is_running(replica) && !replica.reported_down)
+            && self
+                .raft
+                .members
+                .iter()
+                .all(|peer| peer.connected || peer.node.as_ref().is_some_and(is_leader))
     }
 
     /// `None` without standbys, and without a leader.
@@ -88,13 +117,7 @@ impl Group {
 
     /// Whether every replica is up, and connected to the leader.
     pub(super) fn is_complete(&self) -> bool {
-        let is_leader = |node: &NodeStatus| node.node_id == self.raft.leader_id;
-        self.replicas.iter().all(|replica| replica.is_up() && !replica.reported_down)
-            && self
-                .raft
-                .members
-                .iter()
-                .all(|peer| peer.connected || peer.node.as_ref().is_some_and(is_leader))
+        self.has_all_running() && self.replicas.iter().all(Replica::is_up)
     }
 
     /// Bytes that the slowest replica is behind.
@@ -122,6 +145,7 @@ impl Group {
         let health = match leader {
             Some(_) if self.is_complete() => msgid("healthy"),
             Some(_) => msgid("degraded"),
+            None if self.has_unreached_leader() => msgid("not reached"),
             None if self.has_quorum() => msgid("no leader"),
             None => msgid("no quorum"),
         };
@@ -169,6 +193,7 @@ impl Group {
             None => msgid("learner"),
         };
         let health = match peer {
+            _ if !replica.is_up() && replica.is_unreached => msgid("not reached"),
             _ if !replica.is_up() => msgid("down"),
             Some(peer) if !peer.connected && leader != Some(id) => msgid("disconnected"),
             Some(peer) if peer.snapshot.is_some() => msgid("installing snapshot"),

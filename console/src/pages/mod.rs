@@ -25,6 +25,7 @@ mod topic_settings;
 pub(crate) mod topics;
 mod tracks;
 pub(crate) mod transactions;
+mod unreached;
 pub(crate) mod users;
 
 /// Width of a chart that fills a row, in SVG units.

@@ -12,6 +12,7 @@ use super::{
     cluster::Group,
     differences, standby,
     stats::{self, GroupTotals},
+    unreached,
 };
 use crate::{
     api::{READ_TIMEOUT, STATUS_TIMEOUT},
@@ -36,13 +37,16 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     } else {
         STATUS_TIMEOUT
     };
-    let (groups, (listed, failure), (connected, _), compared) = join!(
+    let (mut groups, (listed, failure), (connected, _), compared) = join!(
         join_all(statuses.into_iter().map(|status| Group::read(api, status))),
         api.partial_stats(request, timeout),
         api.partial(ListConnectionsRequest {}, timeout),
         api.call(DescribeReplicasRequest::default()),
     );
     let compared = compared.unwrap_or_default().groups;
+    for group in &mut groups {
+        group.note_unreached(&compared);
+    }
     let mut consumers: Vec<_> = stats::by_group(&listed.groups).into_values().collect();
     let mut checks = vec![checks::broker_groups(&groups)];
     checks.extend(checks::consumers(&consumers, connected.conflicts.len(), failure.as_ref()));
@@ -52,6 +56,7 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
         checks.extend(standby::check(&groups));
     }
     checks.push(differences::check(&compared));
+    checks.extend(unreached::check(&compared));
     let mut worst = |key: fn(&GroupTotals<'_>) -> Option<u64>| {
         consumers.sort_by_key(|group| Reverse(key(group)));
         let rows = consumers.iter().filter(|group| key(group).is_some()).take(WORST_GROUPS);

@@ -72,7 +72,10 @@ pub mod internal {
     pub use crate::{
         admin::{audit::record::audit_broker_change, declaration::AdminRequest},
         auth::store::confirm_users,
-        directory::{remote::is_known_leaderless, table::REBUILT_VERSION},
+        directory::{
+            remote::{is_known_leaderless, set_name_servers},
+            table::REBUILT_VERSION,
+        },
         forward::{
             handover::HandoverClient, registrations::RegistrationFetcher,
             succession::SuccessionClient,
@@ -83,6 +86,7 @@ pub mod internal {
         listener::silent::SilentPorts,
         process::{build_info, log_level::mute_library, memory},
         remoting::{client_reset::client_reset, latency::RequestLatencies},
+        transport::reload::reload_with_settings,
     };
 
     /// systemd's notification protocol.

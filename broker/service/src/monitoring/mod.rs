@@ -1,6 +1,7 @@
 //! Metrics and message rates.
 
 mod active_groups;
+mod address_probes;
 pub mod backup;
 pub(crate) mod classic_clients;
 pub(crate) mod detail;

@@ -33,6 +33,11 @@ impl NameServerStates {
         self.lock().entry(address.to_owned()).or_default().0 = "unreachable";
     }
 
+    /// Forgets a NameServer that this node no longer uses.
+    pub fn remove(&self, address: &str) {
+        self.lock().remove(address);
+    }
+
     /// For the runtime table, as `ADDRESS=VALUE,ADDRESS=VALUE`.
     pub(crate) fn entries(&self) -> [(&'static str, String); 2] {
         let mut states = Vec::new();

@@ -20,6 +20,7 @@ use proto::{
 use raft::MaintenanceStats;
 
 use super::active_groups::ActiveGroups;
+use super::address_probes::AddressProbes;
 use super::backup::BackupMetrics;
 use super::detail::Detail;
 use super::differences::DifferenceGauges;
@@ -143,6 +144,8 @@ pub struct Metrics {
     pub differences: DifferenceGauges,
     #[doc(hidden)]
     pub name_servers: NameServerStates,
+    #[doc(hidden)]
+    pub address_probes: AddressProbes,
     /// For the expiry of its certificates.
     pub(crate) transport: OnceLock<gateway_core::transport::Transport>,
     /// Set if `backup.url` is.
@@ -314,6 +317,7 @@ impl Metrics {
             standby: StandbyGauges::register(&mut registry),
             differences: DifferenceGauges::register(&mut registry),
             name_servers: NameServerStates::default(),
+            address_probes: AddressProbes::default(),
             transport: OnceLock::new(),
             backup: OnceLock::new(),
             registry: Mutex::new(registry),

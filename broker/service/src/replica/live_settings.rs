@@ -17,8 +17,8 @@ use super::tunables::{Tunables, tunables};
 use super::{Replica, guards};
 use crate::machine::base::level;
 use crate::machine::{Command, Outcome, PutLiveSetting};
-use crate::settings::Entry;
 use crate::settings::deletion::DeletionLimit;
+use crate::settings::{Entry, name_servers};
 
 /// Poll interval for settings that arrive in a snapshot, which sends no notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -73,6 +73,7 @@ impl Replica {
             warn!(key, %why, "a replicated setting conflicts with this node's settings, and is ignored here");
         }
 
+        self.name_servers.apply(&live);
         self.replica_reads.set_mode(effective.config.read.mode);
         if self.guards.set(&effective.config) {
             // Their messages may no longer be held.
@@ -128,6 +129,9 @@ impl Replica {
                 self.effective_config().check(&self.view.live_settings(), &key, value.as_deref());
             checked.map_err(|why| Error::LiveSetting { why: why.to_string() })?;
         }
+        if key == name_servers::KEY {
+            return self.put_name_servers(value, version, deadline).await;
+        }
         if key.starts_with(guards::SETTINGS_PREFIX) && self.view.level() < level::GUARD_SETTINGS {
             let needed = level::GUARD_SETTINGS;
             let why = format!("{key} needs feature level {needed}: upgrade every replica first");
@@ -138,12 +142,21 @@ impl Replica {
         let value = size.and_then(|text| parse_size(text).ok()).map(format_size).or(value);
         let version = next_version(version, current);
         let put = PutLiveSetting { version, key: key.clone(), value: value.clone() };
+        self.propose_live_setting(put, deadline).await?;
+        info!(key, value, "setting changed by an administrator");
+        Ok(())
+    }
+
+    pub(super) async fn propose_live_setting(
+        &self,
+        put: PutLiveSetting,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         match self.propose(&Command::PutLiveSetting(put), deadline).await? {
             Outcome::Done => {}
             other => unexpected(&other),
         }
         self.apply_settings();
-        info!(key, value, "setting changed by an administrator");
         Ok(())
     }
 
@@ -151,9 +164,13 @@ impl Replica {
     pub(crate) fn config_entries(&self) -> Vec<Entry> {
         let own = self.effective_config().config.deletion_limits();
         let limits = self.limits();
-        let mut entries = self.effective_config().entries(&self.view.live_settings());
+        let live = self.view.live_settings();
+        let mut entries = self.effective_config().entries(&live);
         for entry in &mut entries {
             limits.overrule(entry, &own);
+            if entry.key == name_servers::KEY {
+                self.name_servers.describe(entry, &live);
+            }
         }
         entries
     }

@@ -9,6 +9,7 @@ pub(crate) mod incidents;
 pub mod level_task;
 mod live_settings;
 mod message_reader;
+pub mod name_servers;
 pub(crate) mod propose;
 mod reads;
 mod regions;
@@ -56,6 +57,7 @@ use crate::settings::fault::Fault;
 use deletion_limits::LimitsInForce;
 use guards::Switches;
 use incidents::Incidents;
+use name_servers::NameServers;
 use reads::ReplicaReads;
 use tunables::Tunables;
 
@@ -140,6 +142,7 @@ pub struct Replica {
     pub readers: Arc<PullWaiters>,
     pub metrics: Arc<Metrics>,
     pub disk: Disk,
+    pub name_servers: NameServers,
     pub capacity: Arc<Capacity>,
     cold_reads: Arc<Semaphore>,
     large_reads: Arc<Semaphore>,
@@ -166,6 +169,7 @@ impl Replica {
         let merged = effective_config.overridden(&view.live_settings());
         let replica = Self {
             disk: Disk::new(settings.disk),
+            name_servers: NameServers::new(effective_config),
             capacity: Capacity::new(
                 settings.long_polls,
                 settings.send_bytes,

@@ -51,7 +51,7 @@ gateway_core::declare_settings! {
         advertise: PerListener = PerListener::default(),
             "The externally reachable address of each listener, in the same order. A client gets every\nnode's address for the listener that it connected to. Empty: as `listen`.";
         namesrv: Addresses = Addresses::default(),
-            "NameServers to register with: HOST:PORT,HOST:PORT. Empty: none.";
+            "NameServers to register with: HOST:PORT,HOST:PORT. Empty: none. A reload reads it again.";
         metrics: String = String::new(),
             "HTTP address for /metrics, /health, /ready and /status. Empty: off.";
         console: String = String::new(), raftmq_console::CONSOLE_KEY.doc;
@@ -275,6 +275,7 @@ gateway_core::declare_settings! {
 
 /// Settings that can be changed while the broker runs, the same on all replicas of a group.
 pub(super) const LIVE: &[&str] = &[
+    "namesrv",
     "auto_create_topics",
     "auto_create_queues",
     "max_delay",

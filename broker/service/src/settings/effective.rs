@@ -18,12 +18,13 @@ use super::{
     Args, Config, ConfigError, TracingFormat,
     config::{HIDDEN, LIVE},
     load,
+    name_servers::{self, Sources},
 };
 
 /// The origin of a value that was not set.
-const DEFAULT: &str = "default";
+pub(super) const DEFAULT: &str = "default";
 /// The origin of a replicated override.
-const REPLICATED: &str = "replicated";
+pub(super) const REPLICATED: &str = "replicated";
 /// The origin of a value that was set in code.
 const PROGRAM: &str = "program";
 
@@ -34,6 +35,8 @@ pub struct EffectiveConfig {
     pub config: Config,
     /// For each key that was set: the file, variable, `--set` or flag that set it.
     pub(crate) origins: BTreeMap<String, String>,
+    /// For a reload; `None` if the settings were made in code.
+    pub(super) sources: Option<Arc<Sources>>,
     /// Storage for `compat`, whose accessors return references to converted settings.
     pub(crate) converted: Arc<AssertUnwindSafe<OnceLock<Box<dyn Any + Send + Sync>>>>,
 }
@@ -107,7 +110,7 @@ impl EffectiveConfig {
 
     #[doc(hidden)]
     pub fn of(config: Config, origins: BTreeMap<String, String>) -> Self {
-        EffectiveConfig { config, origins, converted: Arc::default() }
+        EffectiveConfig { config, origins, sources: None, converted: Arc::default() }
     }
 
     /// Loads and validates the startup settings, and returns them with warnings about ignored input.
@@ -119,7 +122,10 @@ impl EffectiveConfig {
         args: &Args,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Self, Vec<String>), ConfigError> {
-        load::load_layers(args, environment)
+        let environment: Vec<_> = environment.into_iter().collect();
+        let (mut effective, warnings) = load::load_layers(args, environment.clone())?;
+        effective.sources = Some(Arc::new(Sources { args: args.clone(), environment }));
+        Ok((effective, warnings))
     }
 
     /// The startup settings with their help texts, as a file that `--config` reads.
@@ -135,7 +141,9 @@ impl EffectiveConfig {
     /// Applies the overrides `live` to the startup settings.
     pub(crate) fn overridden(&self, live: &BTreeMap<String, String>) -> Overridden {
         let mut merged = Overridden { config: self.config.clone(), refused: Vec::new() };
-        for (key, value) in live {
+        // The replica decides whether the override of the NameServers applies to this node.
+        let skipped = [name_servers::KEY, name_servers::REPLACED_KEY];
+        for (key, value) in live.iter().filter(|(key, _)| !skipped.contains(&key.as_str())) {
             match set(&merged.config, key, value) {
                 Ok(changed) => merged.config = changed,
                 Err(why) => merged.refused.push((key.clone(), why)),

@@ -15,6 +15,7 @@ mod effective;
 mod error;
 pub mod fault;
 mod load;
+pub mod name_servers;
 mod parse;
 mod proxy_json;
 mod rocketmq;

@@ -116,7 +116,9 @@ mod tests {
         let compared = shared(&[]);
         for key in Config::keys().0 {
             let help = key.doc.replace('\n', " ").to_lowercase();
-            if help.contains("set it on every replica") || LIVE.contains(&key.name) {
+            // A standby region has NameServers of its own.
+            let is_shared_live = LIVE.contains(&key.name) && key.name != "namesrv";
+            if help.contains("set it on every replica") || is_shared_live {
                 assert!(compared.contains_key(key.name), "{} is not compared", key.name);
             }
         }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use gateway::directory::RemoteDirectoryConfig;
 use gateway::internal::HandoverClient;
-use gateway::{Gateway, RemoteDirectory};
+use gateway::{AdminFanout, Gateway, RemoteDirectory};
 
 use super::environment::Environment;
 use super::replica::StartedReplica;
 use crate::api::adapter::BrokerAdapter;
 use crate::node::endpoints::NodeEndpoints;
+use crate::node::name_servers::Checks;
 use crate::node::registration::Registration;
 use crate::operations::Broker;
 use crate::settings::{Config, RouteMode};
@@ -36,7 +37,7 @@ impl AccessPoint {
         let directory = Arc::new(start_directory(
             transport.clone(),
             RemoteDirectoryConfig {
-                name_servers: config.namesrv.0.clone(),
+                name_servers: broker.replica.name_servers.current(),
                 cluster: config.cluster.clone(),
             },
         ));
@@ -44,6 +45,15 @@ impl AccessPoint {
             .handover
             .peers
             .get_or_init(|| HandoverClient::new(transport.clone(), directory.clone()));
+
+        let checks = Checks {
+            transport: transport.clone(),
+            admin: AdminFanout::with_transport(transport.clone(), Arc::clone(&directory)),
+            cluster: config.cluster.clone(),
+            group: broker.name().clone(),
+        };
+        broker.replica.name_servers.checks.get_or_init(|| Box::new(checks));
+        environment.reloader.broker.get_or_init(|| Arc::downgrade(&broker));
 
         let boot_id = rand::random();
         let gateway = Gateway::start_secured(
@@ -59,7 +69,7 @@ impl AccessPoint {
             node_id: replica.node_id,
             boot_id,
             client_addresses: environment.client_addresses.clone(),
-            name_servers: config.namesrv.0.clone(),
+            name_servers: broker.replica.name_servers.current(),
             platform: Arc::clone(&replica.platform),
         };
         Self { broker, gateway, endpoints, registration }

@@ -12,7 +12,9 @@ use super::environment::Environment;
 use super::replica::StartedReplica;
 use crate::monitoring::rates;
 use crate::node::backup::history;
-use crate::node::{balance, catch_up, differences, directory, flush, standby, tier, unready};
+use crate::node::{
+    balance, catch_up, differences, directory, flush, name_servers, standby, tier, unready,
+};
 use crate::operations::broker::cleanup;
 use crate::operations::clients::succession;
 use crate::operations::traffic::samples;
@@ -73,8 +75,10 @@ pub(super) fn start_cluster_tasks(
         history::Operator { admin: admin(), secret: environment.operator_secret.clone() };
     let subscriptions = catalog::task::run(broker.catalog.clone(), directory(), admin());
     let routes = directory::publish_group(broker.clone(), cluster.clone(), directory());
+    let comparison = differences::run(broker.clone(), admin(), environment.listener);
     let cluster_tasks = [
-        Task::new("replica differences", differences::run(broker.clone(), admin())),
+        Task::new("NameServers", name_servers::follow(broker.clone(), directory())),
+        Task::new("replica differences", comparison),
         Task::new("tier fitness", tier::avoid_leading(broker.clone(), admin())),
         Task::listing("newer specifications", catch_up::run(broker.clone(), directory(), admin())),
         Task::new("restored history", history::run(broker.clone(), directory(), operator)),
@@ -102,7 +106,7 @@ pub(super) fn start_client_tasks(
     let this_node = unready::ThisNode {
         group: broker.name().clone(),
         id: registration.node_id,
-        name_servers: registration.name_servers.clone(),
+        name_servers: broker.replica.name_servers.subscribe(),
     };
     let readiness = unready::run(this_node, Arc::clone(endpoints), gateway.clone());
     Task::new("readiness", readiness).spawn(tasks);

@@ -1,12 +1,13 @@
 //! The part of a start that comes before any data is opened: secrets, and the HTTP endpoints that
 //! report the start's progress.
 
+use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt;
 use gateway::http_endpoints::{self, HttpEndpoints};
-use gateway::internal::supervisor;
+use gateway::internal::{reload_with_settings, supervisor};
 use gateway::{Security, SecurityError};
 use proto::operator::OperatorSecret;
 use proto::users::Record;
@@ -16,6 +17,7 @@ use tokio::task::JoinSet;
 use super::error::ServerError;
 use super::listeners::Listeners;
 use super::raft_config::warn_of_byte_order_mark;
+use crate::node::name_servers::Reloader;
 use crate::node::startup_endpoints::StartupEndpoints;
 use crate::operations::users::publish;
 use crate::settings::EffectiveConfig;
@@ -27,6 +29,9 @@ pub(super) struct Environment {
     pub(super) data_dir: Arc<DataDir>,
     /// The advertised address of each client listener.
     pub(super) client_addresses: Vec<String>,
+    /// The address to which the first client listener is bound.
+    pub(super) listener: SocketAddr,
+    pub(super) reloader: Arc<Reloader>,
     pub(super) security: Security,
     pub(super) initial_user: Option<Record>,
     pub(super) operator_secret: Option<OperatorSecret>,
@@ -47,7 +52,12 @@ impl Environment {
         let security = Security::load(config.security(), client_addresses.clone())?;
         let transport = security.transport();
         transport.set_own_address(&client_addresses[0], listeners.bound[0]);
-        tasks.spawn(transport.reload_on_hangup().map_err(SecurityError::from)?.boxed());
+
+        let reloader = Arc::new(Reloader { effective: effective.clone(), broker: OnceLock::new() });
+        let on_hangup = Arc::clone(&reloader);
+        let reload_settings = Box::new(move || Arc::clone(&on_hangup).reload().boxed());
+        let reloads = reload_with_settings(transport, reload_settings);
+        tasks.spawn(reloads.map_err(SecurityError::from)?.boxed());
 
         let progress = Startup::default();
         let startup_endpoints =
@@ -70,6 +80,8 @@ impl Environment {
             effective,
             data_dir,
             client_addresses,
+            listener: listeners.bound[0],
+            reloader,
             security,
             initial_user,
             operator_secret,

@@ -126,7 +126,9 @@ impl Server {
 
         let node = AccessPoint::start(&environment, &replica);
         let broker = &node.broker;
-        let reporters = node.registration.start_reporters(&node.gateway.directory().connections());
+        let name_servers = broker.replica.name_servers.subscribe();
+        let connections = node.gateway.directory().connections();
+        let reporters = node.registration.start_reporters(name_servers, connections);
         let leadership = tokio::spawn(leadership::follow(Arc::clone(broker), broker.role()));
         environment.startup_endpoints.open(Arc::clone(&node.endpoints));
 

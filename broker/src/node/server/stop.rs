@@ -43,10 +43,10 @@ impl Server {
     /// Stops gracefully, in the order that the module documentation gives. Every wait has a
     /// timeout.
     pub async fn stop(self) {
-        let AccessPoint { broker, gateway, endpoints, registration } = self.node;
+        let AccessPoint { broker, gateway, endpoints, mut registration } = self.node;
         let mut serving = self.serving.task;
         let mut tasks = self._tasks;
-        let mut reporters = self.reporters;
+        let reporters = self.reporters;
         let started = Instant::now();
         let was_ready = endpoints.readiness() == Readiness::Ready;
         info!("stopping");
@@ -57,6 +57,7 @@ impl Server {
         endpoints.stop();
         let transferred = transfer_leadership(&broker).await;
         drop(reporters);
+        registration.name_servers = broker.replica.name_servers.current();
         registration.unregister().await;
 
         let is_forwarding = transferred || !broker.role().borrow().is_leader();

@@ -20,7 +20,17 @@ use crate::{
     },
     failure::Failure,
     output::{Report, Rows},
+    terminal,
 };
+
+const NAME_SERVERS: &str = "namesrv";
+const NAME_SERVERS_ADVICE: &str = "put the list into each broker's settings too. Take a removed \
+    NameServer out of the clients' lists and stop it: its routes are no longer updated";
+
+/// Also accepts RocketMQ's name for the list of NameServers, whose values are the same.
+fn our_key(key: String) -> String {
+    if key.eq_ignore_ascii_case("namesrvAddr") { NAME_SERVERS.to_owned() } else { key }
+}
 
 #[derive(Debug, Args)]
 pub struct Get {
@@ -35,7 +45,8 @@ pub struct Get {
 }
 
 impl Get {
-    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+    pub(crate) async fn run(mut self, session: &Session) -> Result<Report> {
+        self.key = self.key.map(our_key);
         let mut json = Vec::new();
         let mut texts = Vec::new();
         let mut errors = Vec::new();
@@ -124,7 +135,8 @@ pub struct Update {
 
 impl Update {
     /// The setting takes effect on each replica when it applies the change, and survives restarts.
-    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+    pub(crate) async fn run(mut self, session: &Session) -> Result<Report> {
+        self.key = our_key(self.key);
         let brokers = self.of.brokers(session).await?;
         let setting = |broker: &String| LiveSetting {
             key: self.key.clone(),
@@ -143,8 +155,13 @@ impl Update {
             let preview = Preview::of(session, settings.iter().map(request).collect()).await;
             preview.confirm(limit, "updateBrokerConfig with a higher value", &self.confirmation)?;
         }
-        for setting in settings {
-            change::change(session, Change::PutLiveSetting(setting)).await?;
+        for (done, setting) in settings.into_iter().enumerate() {
+            let changed = change::change(session, Change::PutLiveSetting(setting)).await;
+            if changed.is_err() && done > 0 {
+                let changed_on = brokers[..done].join(", ");
+                terminal::warn(&format!("{} was changed on {changed_on}", self.key));
+            }
+            changed?;
         }
         let summary = match &self.value {
             Some(value) => format!("{} = {value}", self.key),
@@ -154,6 +171,8 @@ impl Update {
             "done": "updated", "key": self.key, "value": self.value, "brokers": brokers,
         });
         let report = Report::new(json).line(format!("{summary}, on {}", brokers.join(", ")));
-        Ok(limit.into_iter().fold(report, Report::line))
+        let sets_name_servers = self.key == NAME_SERVERS && self.value.is_some();
+        let advice = sets_name_servers.then(|| NAME_SERVERS_ADVICE.to_owned());
+        Ok(limit.into_iter().chain(advice).fold(report, Report::line))
     }
 }

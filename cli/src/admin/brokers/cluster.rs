@@ -8,7 +8,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{replica_builds::Comparisons, stats};
+use super::{replica_builds::Comparisons, stats, unreached};
 use crate::{
     admin::session::Session,
     failure::Failure,
@@ -111,6 +111,7 @@ fn as_json(group: &GroupStatus, compared: &Comparisons) -> Value {
             "commit": build.commit,
             "feature_level": build.feature_level,
             "not_compared": compared.problem(&group.broker_name, node.node_id),
+            "unreached": compared.unreached(&group.broker_name, node.node_id).map(unreached::as_json),
         })
     };
     json!({

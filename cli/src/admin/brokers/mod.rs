@@ -7,3 +7,4 @@ pub(super) mod quotas;
 mod replica_builds;
 pub(super) mod retire_broker;
 pub(super) mod stats;
+mod unreached;

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::{
     admin::{
         BuildInfo, DescribeReplicasRequest, ReplicaComparison, ReplicaDifference, ReplicaInfo,
+        UnreachedAddress,
     },
     internal::differences,
 };
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
+use super::unreached;
 use crate::{admin::session::Session, failure::Failure};
 
 /// With different values of these, a topic keeps its messages longer on one broker group than on another.
@@ -73,6 +75,11 @@ impl Comparisons {
         }
     }
 
+    /// The attempts to reach a node, if its advertised address is in doubt.
+    pub(super) fn unreached(&self, broker: &str, node_id: u64) -> Option<&UnreachedAddress> {
+        self.group(broker)?.unreached.iter().find(|unreached| unreached.node_id == node_id)
+    }
+
     pub(super) fn differences_json(&self, broker: &str) -> Value {
         let to_json = |difference: &ReplicaDifference| {
             let values = difference.values.iter();
@@ -84,8 +91,8 @@ impl Comparisons {
         self.group(broker).iter().flat_map(|group| &group.differences).map(to_json).collect()
     }
 
-    /// One line for each difference in these broker groups, and for each reason why nodes were not
-    /// compared.
+    /// One line for each difference in these broker groups, for each address that is not reached,
+    /// and for each reason why nodes were not compared.
     pub(super) fn findings<'a>(&self, brokers: impl Iterator<Item = &'a str>) -> Vec<String> {
         if let Err(why) = &self.0 {
             return vec![format!("builds and settings were not compared: {why}")];
@@ -97,6 +104,9 @@ impl Comparisons {
             let broker = &group.broker_name;
             for difference in &group.differences {
                 lines.push(format!("warning: {broker}: {}", differences::describe(difference)));
+            }
+            for address in &group.unreached {
+                lines.extend(unreached::finding(broker, address));
             }
             let mut unknown = BTreeMap::<&str, Vec<u64>>::new();
             for replica in group.replicas.iter().filter(|replica| !replica.problem.is_empty()) {

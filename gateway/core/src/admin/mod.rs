@@ -55,6 +55,7 @@ mod switch;
 mod topics;
 mod traces;
 mod transactions;
+mod unreached;
 mod users;
 mod wrappers;
 

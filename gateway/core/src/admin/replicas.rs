@@ -6,8 +6,8 @@ use futures::future::join_all;
 use proto::{
     BrokerName,
     admin::{
-        BrokerStatsRequest, BuildInfo, DescribeReplicasRequest, DescribeReplicasResponse, Error,
-        ReplicaComparison, ReplicaInfo, admin_client::AdminClient,
+        AddressProbe, BrokerStatsRequest, BuildInfo, DescribeReplicasRequest,
+        DescribeReplicasResponse, Error, ReplicaComparison, ReplicaInfo, admin_client::AdminClient,
     },
     hop,
     internal::differences,
@@ -16,7 +16,7 @@ use proto::{
 use tokio::time::timeout;
 use tonic::{Code, Request, Status, transport::Channel};
 
-use super::{Fanout, fanout::chosen};
+use super::{Fanout, fanout::chosen, unreached};
 use crate::{Caller, MemberView, auth::Access, forward::channels::Lane};
 
 /// A replica that takes longer is reported as unknown, so that it does not delay the others.
@@ -39,21 +39,33 @@ impl Fanout {
 
     async fn compare_group(&self, caller: &Caller, name: &BrokerName) -> ReplicaComparison {
         let group = self.forwarder.directory.group(name);
-        let members = group.iter().flat_map(|group| &group.members);
-        let replicas: Vec<_> = members.map(|member| self.describe(caller, name, member)).collect();
+        let members = group.as_ref().map_or(&[][..], |group| &group.members);
+        let calls: Vec<_> =
+            members.iter().map(|member| self.describe(caller, name, member)).collect();
+        let outcomes = join_all(calls).await;
+
         let mut comparison = ReplicaComparison::default();
         comparison.broker_name = name.to_string();
-        comparison.replicas = join_all(replicas).await;
+        let mut attempts = Vec::new();
+        for (member, outcome) in members.iter().zip(outcomes) {
+            attempts.push(self.attempt(member, outcome.as_ref().err()));
+            comparison.replicas.push(outcome.unwrap_or_else(|why| unknown(member, &why)));
+        }
+
         comparison.differences = differences::find(&comparison.replicas);
+        for (member, attempt) in members.iter().zip(attempts) {
+            comparison.unreached.extend(unreached::find(member, attempt, &comparison.replicas));
+        }
         comparison
     }
 
+    /// The error says why the member was not reached.
     async fn describe(
         &self,
         caller: &Caller,
         name: &BrokerName,
         member: &MemberView,
-    ) -> ReplicaInfo {
+    ) -> Result<ReplicaInfo, String> {
         let address = &member.client_address;
         let channels = &self.forwarder.channels;
         let call = async {
@@ -61,21 +73,41 @@ impl Fanout {
             let channel = channel.map_err(|_| Status::unavailable("cannot connect"))?;
             describe_node(channel, caller, name).await
         };
-        let described = timeout(REPLICA_TIMEOUT, Box::pin(call)).await;
-        let problem = match described {
-            _ if address.is_empty() => "its client address is not known".to_owned(),
-            Ok(Ok(replica)) if replica.node_id == member.node_id => return replica,
-            Ok(Ok(other)) => format!("{address}: node {} responds", other.node_id),
-            Ok(Err(status)) => format!("{address}: {}", status.message()),
-            Err(_) => format!("{address}: no response within {REPLICA_TIMEOUT:?}"),
+        let problem = match timeout(REPLICA_TIMEOUT, Box::pin(call)).await {
+            Ok(Ok(replica)) if replica.node_id == member.node_id => return Ok(replica),
+            Ok(Ok(other)) => format!("node {} responds", other.node_id),
+            Ok(Err(status)) => status.message().to_owned(),
+            Err(_) => format!("no response within {REPLICA_TIMEOUT:?}"),
         };
         // It may be stalled, or lead through a balancer to another node.
         channels.drop_connection(address, Lane::Unary);
-        let mut unknown = ReplicaInfo::default();
-        unknown.node_id = member.node_id;
-        unknown.problem = problem;
-        unknown
+        Err(problem)
     }
+
+    /// This node's call of `member`, unless it says nothing about that member's address.
+    fn attempt(&self, member: &MemberView, problem: Option<&String>) -> Option<AddressProbe> {
+        let address = &member.client_address;
+        let is_own = self.forwarder.channels.transport().is_own_address(address);
+        if address.is_empty() || is_own && problem.is_none() {
+            return None;
+        }
+
+        let mut probe = AddressProbe::default();
+        probe.node_id = member.node_id;
+        probe.address.clone_from(address);
+        probe.problem = problem.cloned().unwrap_or_default();
+        Some(probe)
+    }
+}
+
+fn unknown(member: &MemberView, why: &str) -> ReplicaInfo {
+    let mut unknown = ReplicaInfo::default();
+    unknown.node_id = member.node_id;
+    unknown.problem = match member.client_address.as_str() {
+        "" => "its client address is not known".to_owned(),
+        address => format!("{address}: {why}"),
+    };
+    unknown
 }
 
 /// The description that the node behind `channel` gives of itself.

@@ -1,6 +1,7 @@
 //! A directory that watches every NameServer and adds the node's local knowledge.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -11,11 +12,18 @@ use proto::{
     limits::GRPC_BYTES,
     registry::{SnapshotRequest, SnapshotResponse, registry_client::RegistryClient},
 };
-use tokio::{sync::watch, task::JoinSet, time::timeout};
+use tokio::{
+    sync::watch,
+    task::{AbortHandle, JoinSet},
+    time::{sleep, timeout},
+};
 use tonic::{Request, Status, transport::Endpoint};
 use tracing::{debug, info, warn};
 
-use super::{Directory, GroupView, SharedDirectory, TopicRoute, TopicUpdate, table::Table};
+use super::{
+    Directory, GroupView, SharedDirectory, TopicRoute, TopicUpdate,
+    table::{Table, WARM_UP},
+};
 use crate::transport::Transport;
 
 /// The source name of the node's own group.
@@ -44,14 +52,16 @@ pub struct RemoteDirectoryConfig {
 #[derive(Debug)]
 pub struct RemoteDirectory {
     inner: Arc<Inner>,
-    name_servers: Vec<String>,
-    _watchers: JoinSet<()>,
+    cluster: String,
+    tasks: Mutex<JoinSet<()>>,
 }
 
 #[derive(Debug)]
 struct Inner {
     transport: Transport,
     table: Mutex<Table>,
+    /// The task that watches each NameServer. This is locked before `table`.
+    watchers: Mutex<BTreeMap<String, AbortHandle>>,
     shared: SharedDirectory,
     /// Counts connections to NameServers; see [`RemoteDirectory::connections`].
     connections: watch::Sender<u64>,
@@ -86,14 +96,13 @@ impl RemoteDirectory {
             needs_registration,
             transport,
             table: Mutex::default(),
+            watchers: Mutex::default(),
             shared: SharedDirectory::default(),
             connections: watch::Sender::new(0),
         });
-        let mut watchers = JoinSet::new();
-        for address in config.name_servers.iter().cloned() {
-            watchers.spawn(watch_name_server(Arc::clone(&inner), address, config.cluster.clone()));
-        }
-        Self { inner, name_servers: config.name_servers, _watchers: watchers }
+        let directory = Self { inner, cluster: config.cluster, tasks: Mutex::default() };
+        set_name_servers(&directory, &config.name_servers);
+        directory
     }
 
     /// Sets this node's view of its own group; call it on every change. The node then needs no
@@ -114,14 +123,40 @@ impl RemoteDirectory {
     }
 }
 
+/// Watches these NameServers from now on. The routes of any other one expire, so that they cannot
+/// keep a deleted topic alive.
+pub fn set_name_servers(directory: &RemoteDirectory, addresses: &[String]) {
+    let mut watchers = directory.inner.watchers.lock().unpoisoned();
+    let mut tasks = directory.tasks.lock().unpoisoned();
+    while tasks.try_join_next().is_some() {}
+
+    for (address, watcher) in watchers.extract_if(.., |address, _| !addresses.contains(address)) {
+        watcher.abort();
+        let inner = Arc::clone(&directory.inner);
+        inner.update(|table| table.retire(&address, Instant::now()));
+        tasks.spawn(async move {
+            sleep(WARM_UP).await;
+            inner.update(|_| ());
+        });
+    }
+
+    for address in addresses {
+        watchers.entry(address.clone()).or_insert_with(|| {
+            let inner = Arc::clone(&directory.inner);
+            tasks.spawn(watch_name_server(inner, address.clone(), directory.cluster.clone()))
+        });
+    }
+}
+
 /// Whether every NameServer has said that the group has no leader. One that cannot be reached keeps
 /// its last word, so a node that is cut off does not take its own state for the group's.
 pub fn is_known_leaderless(directory: &RemoteDirectory, group: &BrokerName) -> bool {
+    let watchers = directory.inner.watchers.lock().unpoisoned();
     let table = directory.inner.table.lock().unpoisoned();
     let is_leaderless = |source: &String| {
         table.group_at(source, group).is_some_and(|view| view.leader_id.is_none())
     };
-    !directory.name_servers.is_empty() && directory.name_servers.iter().all(is_leaderless)
+    !watchers.is_empty() && watchers.keys().all(is_leaderless)
 }
 
 impl Inner {
@@ -151,6 +186,12 @@ impl Inner {
         });
         let groups = groups.collect();
         let topics = TopicUpdate::from_wire(source, &snapshot.topics, !snapshot.topics_same);
+
+        // The task of a removed NameServer can get this far after it was aborted.
+        let watchers = self.watchers.lock().unpoisoned();
+        if !watchers.contains_key(source) {
+            return None;
+        }
         let refresh_at = self
             .update(|table| table.put(source, snapshot.boot_id, groups, topics, Instant::now()));
         for group in &snapshot.groups {
@@ -186,7 +227,7 @@ async fn watch_name_server(inner: Arc<Inner>, address: String, cluster: String) 
             }
             Err(reason) => debug!(name_server = %address, %reason, "failed to reach a NameServer"),
         }
-        tokio::time::sleep(RETRY_DELAY).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 

@@ -81,16 +81,24 @@ impl Table {
         topics: TopicUpdate,
         now: Instant,
     ) {
-        let entry = self.sources.entry(source.to_owned()).or_default();
-        if entry.boot_id != 0 && entry.boot_id != boot_id {
-            let last = (now + WARM_UP, std::mem::take(&mut entry.current));
-            if let Some((_, dropped)) = entry.before.replace(last) {
-                self.changed.extend(dropped.topics.into_keys());
-            }
+        let known_boot_id = self.sources.get(source).map_or(0, |entry| entry.boot_id);
+        if known_boot_id != 0 && known_boot_id != boot_id {
+            self.retire(source, now);
         }
-        entry.boot_id = boot_id;
+        self.sources.entry(source.to_owned()).or_default().boot_id = boot_id;
         self.put_groups(source, groups);
         self.put_topics(source, topics);
+    }
+
+    /// Drops the source's snapshot after [`WARM_UP`], in which the brokers register with its
+    /// successor.
+    pub(super) fn retire(&mut self, source: &str, now: Instant) {
+        let Some(entry) = self.sources.get_mut(source) else { return };
+        let last = (now + WARM_UP, std::mem::take(&mut entry.current));
+        if let Some((_, dropped)) = entry.before.replace(last) {
+            self.changed.extend(dropped.topics.into_keys());
+        }
+        entry.boot_id = 0;
     }
 
     pub(super) fn put_groups(&mut self, source: &str, groups: Vec<GroupView>) {

@@ -68,6 +68,11 @@ impl Transport {
         receiver
     }
 
+    /// Whether connections to `address` stay within this node.
+    pub(crate) fn is_own_address(&self, address: &str) -> bool {
+        self.0.own_address.get().is_some_and(|(advertised, _)| advertised == address)
+    }
+
     /// This node's listener, if `uri` has its advertised address.
     fn own_listener(&self, uri: &Uri) -> Option<SocketAddr> {
         let (advertised, listener) = self.0.own_address.get()?;

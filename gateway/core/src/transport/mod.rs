@@ -10,7 +10,7 @@ mod expiry;
 mod handshake;
 mod in_process;
 mod pem;
-mod reload;
+pub(crate) mod reload;
 mod stall;
 mod stream;
 mod tls;

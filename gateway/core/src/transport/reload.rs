@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use proto::internal::ErrorChain;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -26,6 +27,20 @@ use crate::supervisor;
 
 /// How often the files are read, and the expiry is compared with the wall clock, which may jump.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Reads a server's settings again. It logs its error, which then goes to the supervisor.
+type ReloadSettings = Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+
+/// Like [`Transport::reload_on_hangup`], and each SIGHUP also calls `reload_settings`.
+///
+/// # Errors
+/// The signal handler cannot be installed.
+pub fn reload_with_settings(
+    transport: &Transport,
+    reload_settings: ReloadSettings,
+) -> io::Result<impl Future<Output = ()> + use<>> {
+    Ok(transport.clone().watch(signal(SignalKind::hangup())?, Some(reload_settings)))
+}
 
 impl Settings {
     fn files(&self) -> impl Iterator<Item = &PathBuf> {
@@ -50,10 +65,10 @@ impl Transport {
     /// # Errors
     /// The signal handler cannot be installed.
     pub fn reload_on_hangup(&self) -> io::Result<impl Future<Output = ()> + use<>> {
-        Ok(self.clone().watch(signal(SignalKind::hangup())?))
+        Ok(self.clone().watch(signal(SignalKind::hangup())?, None))
     }
 
-    async fn watch(self, mut hangups: Signal) {
+    async fn watch(self, mut hangups: Signal, reload_settings: Option<ReloadSettings>) {
         let has_files = self.settings().files().next().is_some();
         let mut warned = Warned::default();
         let mut seen = None;
@@ -76,7 +91,13 @@ impl Transport {
             let reloaded = self.blocking(Transport::reload).await;
             let reloaded = reloaded.map_err(|error| ErrorChain(&error).to_string());
             if is_hangup {
-                supervisor::record_reload(reloaded.as_ref().err().map(String::as_str));
+                // The settings come second, because a new NameServer may need the new CA.
+                let settings = match &reload_settings {
+                    Some(reload) => reload().await,
+                    None => Ok(()),
+                };
+                let error = reloaded.as_ref().and(settings.as_ref()).err();
+                supervisor::record_reload(error.map(String::as_str));
             }
             match reloaded {
                 Ok(()) => {

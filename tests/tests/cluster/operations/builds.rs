@@ -36,7 +36,7 @@ async fn await_metric(node: &Node, name: &str, expected: u8) {
     .await;
 }
 
-async fn await_list(cluster: &Cluster, part: &str) -> String {
+pub(super) async fn await_list(cluster: &Cluster, part: &str) -> String {
     eventually(part, CATCH_UP, async || match run(cluster, "clusterList").await {
         (0, list) if list.contains(part) => Ok(list),
         (_, output) => Err(output),
@@ -44,7 +44,7 @@ async fn await_list(cluster: &Cluster, part: &str) -> String {
     .await
 }
 
-async fn overview(node: &Node) -> String {
+pub(super) async fn overview(node: &Node) -> String {
     node.says(0, "console at ").await;
     let log = node.process().log();
     let url = log.rsplit_once("console at http://").and_then(|(_, rest)| rest.split_once('/'));

@@ -1,5 +1,6 @@
 //! Operations: health, alerts, machine limits, and RocketMQ's files and command lines.
 
+mod advertised;
 mod alerts;
 mod builds;
 mod certificates;
@@ -8,6 +9,7 @@ mod command_lines;
 mod configuration;
 mod health;
 mod machine;
+mod name_servers;
 pub(crate) mod prometheus;
 mod replacement;
 mod rescaling;

@@ -89,6 +89,11 @@ pub(super) fn describe(broker: &Broker) -> DescribeReplicasResponse {
     replica.build = Some(build);
     replica.settings = settings.map(|(key, value)| (key.to_owned(), value)).collect();
     replica.reaches_tier = broker.view.tier.as_ref().is_some_and(|tier| tier.is_usable());
+    replica.has_live_name_servers = true;
+    replica.probes = broker.replica.metrics.address_probes.get();
+    let down = broker.replica.group.health().borrow().down.clone();
+    replica.probes.retain(|probe| down.iter().all(|node| node.0 != probe.node_id));
+
     let mut group = ReplicaComparison::default();
     group.broker_name = broker.name().to_string();
     group.replicas.push(replica);
