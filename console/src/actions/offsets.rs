@@ -6,7 +6,8 @@ use proto::{
     ConsumerGroup, Topic,
     admin::{
         DescribeTopicRequest, GroupProgressRequest, QueryMessagesRequest, QueueChoice, QueueInfo,
-        ResetOffsetsRequest, query_messages_request::By, reset_offsets_request::To,
+        ResetOffsetsRequest, SkipRetriesRequest, query_messages_request::By,
+        reset_offsets_request::To,
     },
 };
 
@@ -69,6 +70,7 @@ pub(super) async fn reset(ctx: &RequestContext) -> Result<Plan, Problem> {
     }));
     let rows = rows.await.into_iter().collect::<Result<Value, Problem>>()?;
 
+    let retries = pending_retries(api, &group, &topic, broker).await;
     let title = text(title, &[&group, &topic, &target]);
     let back = link("/group", &[("name", &group)]);
     let request = ResetOffsetsRequest {
@@ -80,9 +82,30 @@ pub(super) async fn reset(ctx: &RequestContext) -> Result<Plan, Problem> {
     };
     let mut plan = Plan::new(title, back, Step::Reset(request))
         .warning("Deliveries in flight end. Running consumers continue at the new offsets.")
-        .detail("Queues", described.queues.len());
+        .detail("Queues", described.queues.len())
+        .detail("Retries of classic consumers", retries);
     plan.queues = context! { rows, total => described.queues.len() };
     Ok(plan)
+}
+
+/// A sentence about the retries that the reset leaves; empty if there are none.
+async fn pending_retries(api: &Api, group: &str, topic: &str, broker: &str) -> String {
+    let mut request = SkipRetriesRequest::default();
+    group.clone_into(&mut request.group);
+    topic.clone_into(&mut request.topic);
+    broker.clone_into(&mut request.broker_name);
+    request.dry_run = true;
+    let Ok(response) = api.call(request).await else {
+        return tr("They could not be counted. Any that are pending go on.").to_owned();
+    };
+
+    let count: u64 = response.pages.iter().map(|page| page.waiting + page.due).sum();
+    let is_partial = response.pages.iter().any(|page| page.next.is_some());
+    if count == 0 && !is_partial {
+        return String::new();
+    }
+    let count = if is_partial { format!("≥ {count}") } else { count.to_string() };
+    text("{0} go on. To skip them too, use mqadmin with --skipRetries.", &[&count]).to_string()
 }
 
 async fn new_offset(api: &Api, topic: &str, queue: &QueueInfo, to: To) -> Result<u64, Problem> {

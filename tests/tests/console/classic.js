@@ -26,6 +26,12 @@ test('a consumer group shows its dead letters, attempt limit, conflict and queue
   /Conflicting subscriptions: consumer group billing subscribes to orders differently: one with "\*", two with/,
   /orders broker-a \/ 0 one 20 60/, /orders broker-b \/ 0 two locked 20 60/));
 
+test('the preview of a reset counts the retries that go on', async () => {
+  const preview = group => client.post('/actions/reset', { group, topic: 'orders', to: 'end' });
+  assert.match(plain(expect(await preview('billing'), 200).text), /Retries of classic consumers 2 go on\..* --skipRetries/);
+  assert.doesNotMatch(expect(await preview('nightly'), 200).text, /Retries of classic consumers/);
+});
+
 test('a broadcasting consumer group is listed, though it stores nothing', async () => {
   await client.shows('/groups', /cache 2 /);
   await client.shows('/group?name=cache', /it broadcasts.* one .* two /);

@@ -14,4 +14,5 @@ mod obstacles;
 pub(super) mod offsets;
 pub(super) mod progress;
 mod reset_effect;
+mod retries;
 pub(super) mod rollouts;

@@ -1,16 +1,20 @@
 //! resetOffsetByTime, skipAccumulatedMessage.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use proto::{
     BrokerName, ConsumerGroup, Topic,
-    admin::{QueueProgress, QueueReset, ResetOffsetsRequest, reset_offsets_request::To},
+    admin::{
+        QueueProgress, QueueReset, ResetOffsetsRequest, ResetOffsetsResponse,
+        reset_offsets_request::To,
+    },
 };
 use serde_json::json;
 
 use super::{
     consumer_group,
     reset_effect::{Effect, preview},
+    retries::{Found, Retries, RetryOutcome},
 };
 use crate::{
     admin::{
@@ -23,6 +27,18 @@ use crate::{
     failure::Failure,
     output::{Report, Rows},
 };
+
+/// The flags that both commands have.
+#[derive(Debug, Clone, Copy, Args)]
+struct Options {
+    /// Also skips the retries that classic consumers have left of this topic. Those of the group's
+    /// other topics stay.
+    #[arg(long = "skipRetries")]
+    skip_retries: bool,
+    /// Shows how many messages it would skip or replay, and changes nothing.
+    #[arg(long = "dryRun", alias = "dry-run")]
+    dry_run: bool,
+}
 
 #[derive(Debug, Args)]
 pub struct Reset {
@@ -38,7 +54,7 @@ pub struct Reset {
     #[arg(short = 'b', long = "broker")]
     broker: Option<String>,
     /// Only this queue.
-    #[arg(short = 'q', long = "queue")]
+    #[arg(short = 'q', long = "queue", conflicts_with = "skip_retries")]
     queue: Option<u32>,
     /// To this offset instead of a time.
     #[arg(short = 'o', long = "offset", requires = "queue", conflicts_with = "timestamp")]
@@ -47,9 +63,8 @@ pub struct Reset {
     /// the confirmation.
     #[arg(short = 'f', long = "force", num_args = 0..=1, default_missing_value = "true")]
     force: Option<bool>,
-    /// Shows how many messages it would skip or replay, and changes nothing.
-    #[arg(long = "dryRun", alias = "dry-run")]
-    dry_run: bool,
+    #[command(flatten)]
+    options: Options,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -78,7 +93,7 @@ impl Reset {
         let ask = (self.force != Some(true)).then_some(&self.confirmation);
         let question =
             format!("reset the offsets of consumer group {} in {}", self.group, self.topic);
-        reset(session, request, self.dry_run, ask.map(|ask| (ask, question))).await
+        reset(session, request, self.options, ask.map(|ask| (ask, question))).await
     }
 }
 
@@ -102,9 +117,8 @@ pub struct Skip {
     /// Skips the confirmation.
     #[arg(short = 'f', long = "force", num_args = 0..=1, default_missing_value = "true")]
     force: Option<bool>,
-    /// Shows how many messages it would skip or replay, and changes nothing.
-    #[arg(long = "dryRun", alias = "dry-run")]
-    dry_run: bool,
+    #[command(flatten)]
+    options: Options,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -119,7 +133,7 @@ impl Skip {
         };
         let ask = (self.force != Some(true)).then_some(&self.confirmation);
         let question = format!("skip the backlog of {} in {}", self.group, self.topic);
-        reset(session, request, self.dry_run, ask.map(|ask| (ask, question))).await
+        reset(session, request, self.options, ask.map(|ask| (ask, question))).await
     }
 }
 
@@ -127,14 +141,15 @@ impl Skip {
 async fn reset(
     session: &Session,
     request: ResetOffsetsRequest,
-    dry_run: bool,
+    options: Options,
     ask: Option<(&Confirmation, String)>,
 ) -> Result<Report> {
     // A user may have the right to reset, but not to read the progress.
     let progress =
         consumer_group::queues(session, &request.group, Some(&request.topic.parse()?)).await;
     let config = consumer_group::find(session, &request.group.parse()?).await;
-    if dry_run {
+    let retries = Retries { session, reset: &request };
+    if options.dry_run {
         let group = &request.group;
         let progress = progress?;
         ensure!(
@@ -142,21 +157,63 @@ async fn reset(
             Failure::Rejected(format!("consumer group {group} does not exist"))
         );
         let queues = preview(session, &request, &progress).await?;
-        return Ok(report(&request, &queues, &progress, None, true));
+        let outcome = preview_retries(&retries, options).await?;
+        return Ok(outcome.add_to(report(&request, &queues, &progress, None, true), true));
     }
+
     let progress = progress.unwrap_or_default();
     if let Some((ask, question)) = ask.filter(|(ask, _)| !ask.is_given()) {
+        let of_retries = preview_retries(&retries, options).await?.in_question();
         let queues = preview(session, &request, &progress).await;
         let effect = queues
             .map(|resets| format!(", which {}", in_words(Effect::of_all(&resets, &progress))));
-        ask.get(&format!("{question} to {}{}", target(&request), effect.unwrap_or_default()))?;
+        let effect = effect.unwrap_or_default();
+        ask.get(&format!("{question} to {}{effect}{of_retries}", target(&request)))?;
+    } else if options.skip_retries {
+        retries.preview_skip().await?;
     }
-    let response =
-        session.call(request.clone(), |mut c, r| async move { c.reset_offsets(r).await }).await?;
-    Failure::of(response.error)?;
+
+    // The retries go first. Afterwards, some could be of messages that arrived since the reset.
+    let mut skipped = None;
+    if options.skip_retries {
+        // A reset that will be refused must not cost the retries.
+        preview(session, &request, &progress).await?;
+        let skip = retries.skip().await;
+        skipped = Some(
+            skip.context("the offsets were not reset, but some retries may be skipped")?.count,
+        );
+    }
+
+    let response = send(session, &request).await.map_err(|failure| match skipped {
+        Some(count) => {
+            anyhow!(failure).context(format!("{count} retries were skipped before the reset"))
+        }
+        None => anyhow!(failure),
+    })?;
+    let outcome = RetryOutcome { skipped, left: retries.estimate().await };
+
     let ordered = config.is_ok_and(|config| config.is_some_and(|config| config.fifo));
     let warning = (ordered && response.queues.iter().any(|queue| queue.ended > 0)).then(|| format!("warning: ordered group {} held deliveries; its consumers may process old and replayed messages at the same time. Stop them before a reset to keep the order", request.group));
-    Ok(report(&request, &response.queues, &progress, warning, false))
+    Ok(outcome.add_to(report(&request, &response.queues, &progress, warning, false), false))
+}
+
+async fn send(
+    session: &Session,
+    request: &ResetOffsetsRequest,
+) -> Result<ResetOffsetsResponse, Failure> {
+    let mut response =
+        session.call(request.clone(), |mut c, r| async move { c.reset_offsets(r).await }).await?;
+    Failure::of(response.error.take()).map(|()| response)
+}
+
+/// Without `--skipRetries`, a failed count is only reported.
+async fn preview_retries(retries: &Retries<'_>, options: Options) -> Result<RetryOutcome, Failure> {
+    Ok(if options.skip_retries {
+        let skipped = Some(retries.preview_skip().await?.count);
+        RetryOutcome { skipped, left: Ok(Found::default()) }
+    } else {
+        RetryOutcome { skipped: None, left: retries.estimate().await }
+    })
 }
 
 fn target(request: &ResetOffsetsRequest) -> String {

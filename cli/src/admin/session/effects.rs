@@ -125,7 +125,8 @@ responses!(
     admin::AlterSpecResponse,
     admin::ImportMessagesResponse,
     admin::PurgeMessagesResponse,
-    admin::PutTopicResponse
+    admin::PutTopicResponse,
+    admin::SkipRetriesResponse
 );
 
 impl CallRequest for admin::AlterSpecRequest {
@@ -158,6 +159,13 @@ impl CallRequest for admin::PurgeMessagesRequest {
 impl CallRequest for admin::PutTopicRequest {
     fn effect(&self) -> Effect {
         if self.create_only { Effect::NotIdempotent } else { Effect::Idempotent }
+    }
+}
+
+impl CallRequest for admin::SkipRetriesRequest {
+    /// A second attempt would not count the retries that the first one skipped.
+    fn effect(&self) -> Effect {
+        if self.dry_run { Effect::Read } else { Effect::NotIdempotent }
     }
 }
 

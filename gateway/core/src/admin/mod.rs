@@ -43,6 +43,7 @@ mod queries;
 mod queue_counts;
 mod queues;
 mod replicas;
+mod retries;
 #[cfg(test)]
 mod rights_test;
 mod rollouts;

@@ -62,8 +62,6 @@ declare! {
     Change {
         permissions: |r| [permissions::change(r.change.as_ref())],
         audit: |r| changes::one_change(r.change.as_ref()),
-        // Only a listing of all quotas has the current version of one.
-        lists_all: |r| matches!(r.change, Some(admin::change_request::Change::PutQuota(_))),
         route: custom(Fanout::apply_change),
     }
     ListQuotas {
@@ -222,6 +220,20 @@ declare! {
         },
         audit: |r| Change::group("ReleaseRollout", Subject::Task, &r.group),
         route: custom(Fanout::release_rollout),
+    }
+    SkipRetries {
+        permissions: |r| {
+            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
+        },
+        audit: |r| {
+            let change = Change::group("SkipRetries", Subject::Task, &r.group);
+            Vec::from_iter(Some(change).filter(|_| !r.dry_run))
+        },
+        // A retry would not count those that the first attempt skipped.
+        is_idempotent: |r| r.dry_run,
+        // The timers of all topics are stored together, by due time.
+        lists_all: |_| true,
+        route: custom(Fanout::skip_retries),
     }
     RedriveDeadLetters {
         permissions: |r| permissions::redrive(r),

@@ -86,7 +86,8 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 25] = [
+    const GUARDED: [&str; 26] = [
+        "/raftmq.admin.v1.Admin/SkipRetries",
         "/raftmq.admin.v1.Admin/ReleaseHandover",
         "/raftmq.admin.v1.Admin/ReleaseRollout",
         "/raftmq.admin.v1.Admin/SkipTierObject",

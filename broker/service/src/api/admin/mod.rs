@@ -17,6 +17,7 @@ mod queries;
 pub(crate) mod queues;
 pub mod replicas;
 mod respond;
+mod retries;
 mod rollouts;
 mod service;
 pub mod specs;

@@ -34,10 +34,10 @@ use proto::admin::{
     ResendDeadLettersResponse, ResendMessageRequest, ResendMessageResponse, ResetOffsetsRequest,
     ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
     ScanMessagesRequest, ScanMessagesResponse, SearchTierRequest, SearchTierResponse,
-    SkipTierObjectRequest, SkipTierObjectResponse, TierStatusRequest, TierStatusResponse,
-    TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
-    TransferLeaderRequest, TransferLeaderResponse, UpdateTopicRequest, UpdateTopicResponse,
-    VerifyTierRequest, VerifyTierResponse,
+    SkipRetriesRequest, SkipRetriesResponse, SkipTierObjectRequest, SkipTierObjectResponse,
+    TierStatusRequest, TierStatusResponse, TrackMessageRequest, TrackMessageResponse,
+    TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse,
+    UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse,
 };
 use proto::{ConsumerGroup, Topic};
 use raft::NodeId;
@@ -47,7 +47,9 @@ use super::local::{LocalAdmin, deadline, to_wire_error};
 use super::respond::respond;
 use super::topics::{describe, placement_to, spec_of, topic_info};
 use super::{changes, connections, lite, membership, monitoring, node, queues, stats};
-use super::{groups, handovers, messages, queries, rollouts, specs, subscriptions, tier, traces};
+use super::{
+    groups, handovers, messages, queries, retries, rollouts, specs, subscriptions, tier, traces,
+};
 use crate::machine::{self, SettingKey};
 use crate::monitoring::Rpc;
 
@@ -145,6 +147,14 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let released = rollouts::release(&self.broker, request.into_inner()).await;
         respond!(ReleaseRolloutResponse, released)
+    }
+
+    async fn skip_retries(
+        &self,
+        request: Request<SkipRetriesRequest>,
+    ) -> Result<Response<SkipRetriesResponse>, Status> {
+        self.leading()?;
+        respond!(SkipRetriesResponse, retries::skip(&self.broker, request.into_inner()).await)
     }
 
     async fn list_topics(
@@ -258,22 +268,8 @@ impl Admin for LocalAdmin {
         request: Request<RedriveDeadLettersRequest>,
     ) -> Result<Response<RedriveDeadLettersResponse>, Status> {
         self.leading()?;
-        let outcome = async {
-            let RedriveDeadLettersRequest { group, max, only_group } = request.into_inner();
-            let group_only = !only_group.is_empty();
-            let group = if group_only { only_group } else { group };
-            self.broker.dead_letters.redrive_to(&group.parse()?, group_only, max, deadline()).await
-        };
-        Ok(Response::new(match outcome.await {
-            Ok((count, others)) => {
-                let other_groups = others.iter().map(ToString::to_string).collect();
-                RedriveDeadLettersResponse { error: None, count, other_groups }
-            }
-            Err(error) => RedriveDeadLettersResponse {
-                error: Some(to_wire_error(&error)?),
-                ..Default::default()
-            },
-        }))
+        let redriven = retries::redrive(&self.broker, request.into_inner()).await;
+        respond!(RedriveDeadLettersResponse, redriven)
     }
 
     async fn change(

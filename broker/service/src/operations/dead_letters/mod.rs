@@ -5,6 +5,7 @@ mod move_retries;
 mod offloaded;
 mod resend;
 mod retry;
+pub(crate) mod skip_retries;
 pub mod task;
 
 use std::sync::Arc;

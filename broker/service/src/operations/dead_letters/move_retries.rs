@@ -10,11 +10,12 @@ use futures::future::join_all;
 use gateway_core::run_blocking;
 use md5::{Digest, Md5};
 use proto::clock::millis;
-use proto::remoting::{self, Ticket, properties};
+use proto::remoting::{self, Ticket};
 use proto::v2::{ClientType, MessageType};
-use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Topic};
+use proto::{ConsumerGroup, Queue, QueueId, QueueOffset};
 
-use super::{DeadLetterOps, retry::index_keys};
+use super::DeadLetterOps;
+use super::retry::{index_keys, source_topic};
 use crate::machine::base::level;
 use crate::machine::dead_letters::FailureCommand;
 use crate::machine::{
@@ -84,11 +85,8 @@ impl DeadLetterOps {
 
     fn destination(&self, retries: &Queue, offset: QueueOffset) -> Result<MovedRetry, Error> {
         let message = self.messages.classic_message(retries, offset)?;
+        let topic = source_topic(&message, &retries.topic)?;
         let classic = message.classic.unwrap_or_default();
-        let sent_to = Topic::from_resource(message.topic.as_ref())?;
-        let named = classic.properties.get(properties::RETRY_TOPIC);
-        let named = named.filter(|_| sent_to == retries.topic);
-        let topic = named.and_then(|name| remoting::topic(name).ok()).unwrap_or(sent_to);
         let attempts = match self.messages.retry_of(&retries.topic, retries.id, offset)?? {
             Some(retry) => retry.reconsume_times,
             None => classic.reconsume_times.try_into().unwrap_or(0),

@@ -3,7 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Queue, QueueOffset, Topic, classic, clock::millis, remoting};
+use proto::remoting::{self, properties};
+use proto::{ConsumerGroup, Queue, QueueOffset, Topic, classic, clock::millis};
 
 use super::DeadLetterOps;
 use crate::machine::base::level::CLASSIC_SETTINGS;
@@ -118,6 +119,15 @@ impl DeadLetterOps {
         self.clients.activity.note_max_attempts(group.clone(), times.unsigned_abs() + 1);
         times
     }
+}
+
+/// The topic whose message a retry repeats. A copy that a client sent to `retries` names it.
+pub(super) fn source_topic(message: &classic::Message, retries: &Topic) -> Result<Topic, Error> {
+    let sent_to = Topic::from_resource(message.topic.as_ref())?;
+    let classic = message.classic.as_ref().filter(|_| sent_to == *retries);
+    let named = classic.and_then(|classic| classic.properties.get(properties::RETRY_TOPIC));
+
+    Ok(named.and_then(|name| remoting::topic(name).ok()).unwrap_or(sent_to))
 }
 
 /// The hashes that index a retry of this message.

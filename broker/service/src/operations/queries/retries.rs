@@ -75,7 +75,11 @@ impl Search<'_> {
         let letters = dead_letter_topic(group);
         let committed = self.view.committed_offset(group, &retries, QUEUE).unwrap_or_default();
         let due = self.timer(&retries)?;
-        let retry = self.latest_in(&retries, committed)?.map(|entry| entry.visible);
+        let retry = self.latest_in(&retries, committed)?;
+        let is_pending = |entry: &QueueEntry| {
+            self.view.read(|state| state.is_for(group, &retries, QUEUE, entry.offset))
+        };
+        let retry = retry.filter(is_pending).map(|entry| entry.visible);
         let mut track = RetryTrack::default();
         track.group = group.to_string();
         if let Some(letter) = self.latest_in(&letters, QueueOffset(0))? {

@@ -22,7 +22,7 @@ use crate::machine::catalog::{
 use crate::machine::dead_letters::WithMessage;
 use crate::machine::dead_letters::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
-    ResendDeadLetters, ResendMessage, SendBack,
+    ResendDeadLetters, ResendMessage, SendBack, SkipRetries,
 };
 use crate::machine::history::{
     AdmitReader, EndHistory, PutFormerReaders, RebuildTopic, ResumeHistory,
@@ -233,6 +233,7 @@ commands! {
         PutRollout(PutRollout): tag 220, level 11 => s.put_rollout(c);
         PopInRollout(Box<PopInRollout>): tag 221, level 11 => s.pop_in_rollout(at, &c)?;
         PutFormerReaders(PutFormerReaders): tag 222, level 11 => s.put_former_readers(c);
+        SkipRetries(SkipRetries): tag 223, level 11 => s.dead_letter_applier().skip_retries(&c);
     }
 }
 

@@ -106,6 +106,9 @@ pub const ORDERED_ROLLOUTS: u32 = 11;
 /// From this level on, the readers of a deleted topic are recorded.
 pub const FORMER_READERS: u32 = 11;
 
+/// From this level on, single entries of a retry topic can be skipped.
+pub const SKIPPED_RETRIES: u32 = 11;
+
 /// From this level on, a known key with other content is a conflict, and not only with another body.
 pub const CONTENT_CONFLICTS: u32 = 11;
 

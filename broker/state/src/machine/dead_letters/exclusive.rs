@@ -8,6 +8,9 @@ use crate::machine::queues::EntryKey;
 use crate::machine::subscriptions::InFlightKey;
 use crate::store::{ConsumerGroupId, TopicId};
 
+/// The recipient of withdrawn messages. No consumer group has this id.
+const NOBODY: Recipient = Recipient { group: ConsumerGroupId(u32::MAX), attempts: 0 };
+
 impl DeadLetters {
     /// The last range of the queue that starts at or before a message: start, end and recipient.
     fn range_before(&self, place: EntryKey) -> Option<(EntryKey, QueueOffset, Recipient)> {
@@ -27,13 +30,41 @@ impl DeadLetters {
         range.filter(|(_, end, _)| place.offset < *end).map_or(0, |(.., to)| to.attempts)
     }
 
-    /// Restricts the last message of a queue to one consumer group.
+    /// Restricts a message that is in no range yet to one consumer group.
     pub(super) fn make_exclusive(&mut self, core: &mut Core, place: EntryKey, to: Recipient) {
         let adjacent = self.range_before(place).filter(|(_, end, of)| (*end, *of) == (place.2, to));
         let first = adjacent.map_or(place, |(first, ..)| first);
         let end = place.2.next();
         self.exclusive.insert(first, (end, to));
         keys::exclusive::put(&mut core.batch, first, end, to);
+    }
+
+    /// Takes a message away from all consumer groups.
+    pub(super) fn withdraw(&mut self, core: &mut Core, place: EntryKey) {
+        let (topic, queue, offset) = place;
+        let around = self.range_before(place).filter(|(_, end, _)| offset < *end);
+
+        if let Some((first, end, to)) = around {
+            if to == NOBODY {
+                return;
+            }
+            // The other messages of its range keep their recipient.
+            self.exclusive.remove(&first);
+            keys::exclusive::delete(&mut core.batch, first);
+            for (first, end) in [(first, offset), ((topic, queue, offset.next()), end)] {
+                if first.2 < end {
+                    self.exclusive.insert(first, (end, to));
+                    keys::exclusive::put(&mut core.batch, first, end, to);
+                }
+            }
+        }
+        self.make_exclusive(core, place, NOBODY);
+    }
+
+    /// The end of the withdrawn range that holds a message; `None` if it was not withdrawn.
+    pub(super) fn withdrawn_until(&self, place: EntryKey) -> Option<QueueOffset> {
+        let (_, end, to) = self.range_before(place)?;
+        (to == NOBODY && place.2 < end).then_some(end)
     }
 
     /// Deletes the ranges whose messages are all below `to`.

@@ -12,6 +12,7 @@ mod redrive;
 mod resend;
 mod resend_message;
 mod send_back;
+mod skip_retries;
 mod with_message;
 
 pub use commands::DeadLetterExpired;
@@ -19,6 +20,7 @@ pub(crate) use commands::{
     AppendDeadLetter, DeadLetter, MoveRetries, Redrive, RedriveToGroup, ResendDeadLetters, SendBack,
 };
 pub use resend_message::ResendMessage;
+pub use skip_retries::SkipRetries;
 pub use with_message::{FailureCommand, WithMessage};
 
 use std::{collections::BTreeMap, sync::Arc};

@@ -53,6 +53,10 @@ impl DeadLetterApplier<'_> {
         from: EntryKey,
         retry: &MovedRetry,
     ) -> Result<bool, store::Error> {
+        if self.dead_letters.withdrawn_until(from).is_some() {
+            return Ok(true);
+        }
+
         let found = self.queues.entries_at(self.catalog, from.0, from.1, &[from.2])?[0];
         let attempts = retry.attempts;
         let target = self.catalog.topics.find(&retry.topic).filter(|(id, topic)| {

@@ -38,6 +38,7 @@ const CHANGES: &[&str] = &[
     "ResendMessage",
     "ResetOffsets",
     "ResolveTransaction",
+    "SkipRetries",
     "SkipTierObject",
     "TransferLeader",
     "UpdateTopic",

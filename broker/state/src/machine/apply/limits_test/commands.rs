@@ -29,7 +29,7 @@ use crate::machine::catalog::{
 use crate::machine::dead_letters::commands::MovedRetry;
 use crate::machine::dead_letters::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
-    ResendDeadLetters, SendBack,
+    ResendDeadLetters, SendBack, SkipRetries,
 };
 use crate::machine::history::EndHistory;
 use crate::machine::lite::LiteCommand;
@@ -273,6 +273,10 @@ impl Generator<'_> {
             return Command::AppendManyKeys(AppendManyKeys(Append { topic, queue, messages }));
         }
         let from = QueueOffset(self.u64(self.state.next_offset(&group, &retries, QueueId(0)).0));
+        if self.one_in(4) {
+            let offsets = self.list(|generator| QueueOffset(generator.u64(from.0)));
+            return Command::SkipRetries(SkipRetries { group, offsets });
+        }
         let retries = self.list(|generator| MovedRetry {
             topic: topic.clone(),
             queue,
