@@ -23,7 +23,7 @@ use super::{
     replication::{balance, members, raft_status, replicas, snapshot},
     security::{acl, import_acl, init_security, users},
     specs, standby, tier,
-    topics::{allocate, delete, lite, reassign, route, topic, write_permission},
+    topics::{allocate, delete, extend, lite, reassign, route, topic, write_permission},
     ui::time,
 };
 use crate::security::SecurityArgs;
@@ -253,6 +253,8 @@ pub(crate) enum Command {
     DiscardDeadLetters(purge::Discard),
     /// Moves all writable queues of a topic to another broker, under load and in order.
     ReassignTopic(reassign::Reassign),
+    /// Gives all topics, or some, queues on one more broker. Leaves out those with a known order.
+    ExtendTopics(extend::Extend),
     /// Shows the queues that wait for earlier messages after a change of a topic's queues.
     HandoverStatus(handovers::Status),
     /// Lets a consumer group get the messages that a hand-over holds back, out of order.

@@ -144,6 +144,7 @@ impl Command {
             Self::PurgeMessages(command) => Box::pin(command.run(session)).await,
             Self::DiscardDeadLetters(command) => Box::pin(command.run(session)).await,
             Self::ReassignTopic(command) => Box::pin(command.run(session)).await,
+            Self::ExtendTopics(command) => Box::pin(command.run(session)).await,
             Self::HandoverStatus(command) => Box::pin(command.run(session)).await,
             Self::ReleaseHandover(command) => Box::pin(command.run(session)).await,
             Self::ReleaseRollout(command) => Box::pin(command.run(session)).await,

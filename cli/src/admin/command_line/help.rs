@@ -5,7 +5,7 @@ use clap::Command;
 const GROUPS: [(&str, &str); 10] = [
     (
         "Topics and quotas",
-        "updateTopic deleteTopic topicList topicStatus topicRoute topicClusterList updateTopicPerm reassignTopic listLiteTopics updateQuota quotaList exportSpec apply",
+        "updateTopic deleteTopic topicList topicStatus topicRoute topicClusterList updateTopicPerm reassignTopic extendTopics listLiteTopics updateQuota quotaList exportSpec apply",
     ),
     (
         "Messages",

@@ -120,6 +120,7 @@ pub(crate) const PAGES: &[Page] = &[
     mutating("purgeMessages", "purgeMessages -t orders -e 2026-01-02T10:00:00Z --yes"),
     mutating("discardDeadLetters", "discardDeadLetters -g billing --yes"),
     mutating("reassignTopic", "reassignTopic -t orders -b broker-b --yes"),
+    mutating("extendTopics", "extendTopics -b broker-b --exclude ledger --dryRun"),
     read_only("handoverStatus", "handoverStatus -t orders"),
     mutating("releaseHandover", "releaseHandover -t orders -g billing --yes"),
     mutating("releaseRollout", "releaseRollout -t orders -g billing --yes"),

@@ -4,6 +4,7 @@ pub(super) mod allocate;
 pub(super) mod dedup;
 pub(super) mod delete;
 mod dry_run;
+pub(super) mod extend;
 mod forced_removal;
 pub(super) mod lite;
 mod local_time;

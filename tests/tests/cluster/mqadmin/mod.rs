@@ -8,6 +8,7 @@
 mod catch_up;
 mod deletions;
 mod dry_runs;
+mod extend_topics;
 mod failover;
 mod import_conflicts;
 mod import_metadata;
@@ -22,6 +23,7 @@ mod retention;
 mod round_trip;
 mod running;
 mod shell;
+mod skip_retries;
 mod specs;
 mod tail;
 mod terminal;

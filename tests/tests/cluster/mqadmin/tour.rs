@@ -418,6 +418,7 @@ impl Tour {
         assert!(code == 1 && output.contains("payments"), "{code}: {output}");
         self.unrecorded("addWritePerm -b broker-a").await;
         self.unrecorded("updateTopic -t ledger -b broker-a -w 2 -o true --dedupKey keys").await;
+        self.step(&format!("extendTopics -b {name} --dryRun")).await;
         self.step(&format!("reassignTopic -t ledger -b {name} --routeRefresh 0 --yes")).await;
         self.step("handoverStatus -t ledger").await;
         self.step("releaseHandover -t ledger -g billing --yes").await;
