@@ -7,6 +7,7 @@ use raftmq_client::{ClientConfig, Producer};
 use tests::{Cluster, mqadmin};
 
 use crate::Plan;
+use crate::bound::{Bound, RESTART};
 use crate::growth::{STORED, TOPIC, send};
 use crate::load;
 use crate::restart::ready;
@@ -17,13 +18,17 @@ const LEAST: u64 = 100_000;
 const DEDUP: &str = "--dedupKey id --dedupWindow 24h";
 /// The loads alternate, and the median of their ratios counts.
 const PAIRS: usize = 3;
-const LEAST_RATE: f64 = 0.8;
-const MOST_MEMORY: f64 = 1.5;
-/// Each with its flags of `mqbench`. The bodies are small, so that the cost of a key shows.
-const LOADS: [(&str, &str); 3] = [
-    ("unary sends", "--size 128"),
-    ("streamed sends", "--size 128 --streamed"),
-    ("batches of 32", "--size 128 --batch 32 --in-flight 32"),
+const LEAST_UNARY_RATE: f64 = 0.8;
+/// A message in a batch or a stream costs little more than its key. Below this ratio, the same load
+/// would need more than twice the broker groups.
+const LEAST_BULK_RATE: f64 = 0.5;
+const MEMORY: Bound = Bound::Ratio(1.5);
+/// Each with its flags of `mqbench`, and its least ratio. The bodies are small, so that the cost of
+/// a key shows.
+const LOADS: [(&str, &str, f64); 3] = [
+    ("unary sends", "--size 128", LEAST_UNARY_RATE),
+    ("streamed sends", "--size 128 --streamed", LEAST_BULK_RATE),
+    ("batches of 32", "--size 128 --batch 32 --in-flight 32", LEAST_BULK_RATE),
 ];
 
 pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
@@ -32,17 +37,11 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     let label = format!("{keys} keys in the window, against as many messages without");
     let Some(plain) = footprint(keys, "", &label, table).await? else { return Ok(()) };
     let Some(keyed) = footprint(keys, DEDUP, &label, table).await? else { return Ok(()) };
-    let ratio = keyed.memory_mib / plain.memory_mib;
-    let measured =
-        format!("{:.0} MiB against {:.0}: {ratio:.2}x", keyed.memory_mib, plain.memory_mib);
-    table.check(
-        format!("{label}: anonymous memory"),
-        measured,
-        format!("{MOST_MEMORY}x"),
-        ratio <= MOST_MEMORY,
-    );
-    let measured = format!("{:.1} s against {:.1}", keyed.restart_s, plain.restart_s);
-    table.note(format!("{label}: restart after SIGKILL"), measured);
+
+    let memory = format!("{label}: anonymous memory, MiB");
+    MEMORY.check(table, memory, plain.memory_mib, keyed.memory_mib);
+    let restart = format!("{label}: restart after SIGKILL, ms");
+    RESTART.check(table, restart, plain.restart_ms, keyed.restart_ms);
     Ok(())
 }
 
@@ -56,7 +55,7 @@ async fn rates(plan: Plan, table: &mut Table) -> Result<()> {
     let cluster = Cluster::of(3).start().await;
     create(&cluster, "plain", "").await;
     create(&cluster, "keyed", DEDUP).await;
-    for (label, flags) in LOADS {
+    for (label, flags, least) in LOADS {
         let rate = async |topic: &str| {
             let line = format!("produce --topic {topic} --duration {} {flags}", plan.duration());
             load::figure(&cluster, &Vec::from_iter(line.split(' ')))
@@ -71,12 +70,7 @@ async fn rates(plan: Plan, table: &mut Table) -> Result<()> {
         let (keyed, plain) = pairs[PAIRS / 2];
         let ratio = keyed / plain;
         let measured = format!("{keyed:.0} messages/s against {plain:.0}: {ratio:.2}x");
-        table.check(
-            format!("{label} with keys"),
-            measured,
-            format!("{LEAST_RATE}x"),
-            ratio >= LEAST_RATE,
-        );
+        table.check(format!("{label} with keys"), measured, format!("{least}x"), ratio >= least);
     }
     cluster.finish().await;
     Ok(())
@@ -84,7 +78,7 @@ async fn rates(plan: Plan, table: &mut Table) -> Result<()> {
 
 struct Footprint {
     memory_mib: f64,
-    restart_s: f64,
+    restart_ms: f64,
 }
 
 /// Of one replica after so many messages; `None` if they do not fit on the disk.
@@ -106,7 +100,8 @@ async fn footprint(
         let began = Instant::now();
         node.start();
         ready(node, began).await?;
-        footprint = Some(Footprint { memory_mib, restart_s: began.elapsed().as_secs_f64() });
+        let restart_ms = began.elapsed().as_secs_f64() * 1e3;
+        footprint = Some(Footprint { memory_mib, restart_ms });
     }
     cluster.finish().await;
     Ok(footprint)

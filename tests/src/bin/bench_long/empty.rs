@@ -16,8 +16,9 @@ const READY: Duration = Duration::from_millis(100);
 const FIRST_ACK: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(2);
-const BROKER_MIB: u64 = 40;
-const NAMESERVER_MIB: u64 = 12;
+/// Three idle brokers and a NameServer fit into a container of 256 MiB, as for an application's tests.
+const BROKER_MIB: u64 = 64;
+const NAMESERVER_MIB: u64 = 32;
 
 pub(crate) async fn run(table: &mut Table) -> Result<()> {
     let mut alone = Vec::new();

@@ -10,6 +10,7 @@ use tests::Cluster;
 use tests::node::Node;
 
 use crate::Plan;
+use crate::bound::{Bound, RESTART};
 use crate::load::{self, median_ms};
 use crate::restart::ready;
 use crate::table::Table;
@@ -23,15 +24,17 @@ const IN_FLIGHT: usize = 16;
 pub(crate) const STORED: u64 = 220;
 const QUERIES: usize = 101;
 const RESTARTS: usize = 3;
-const MOST_RATIO: f64 = 1.5;
+const GROWTH: Bound = Bound::Ratio(1.5);
+/// A script that looks up a hundred messages in turn still ends within a second.
+const QUERY: Bound = Bound::Millis(10.0);
 
 /// Each is better when lower.
-const COSTS: [&str; 5] = [
-    "send, us per message",
-    "anonymous memory, MiB",
-    "query by id, ms",
-    "query by key, ms",
-    "restart after SIGKILL, ms",
+const COSTS: [(&str, Bound); 5] = [
+    ("send, us per message", GROWTH),
+    ("anonymous memory, MiB", GROWTH),
+    ("query by id, ms", QUERY),
+    ("query by key, ms", QUERY),
+    ("restart after SIGKILL, ms", RESTART),
 ];
 
 pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
@@ -48,11 +51,9 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
         let before = costs(node, &producer, small, first.message_id()).await?;
         send(&producer, large - 2 * small).await?;
         let after = costs(node, &producer, small, first.message_id()).await?;
-        for (cost, (before, after)) in COSTS.into_iter().zip(before.into_iter().zip(after)) {
-            let ratio = after / before;
-            let measured = format!("{after:.1} against {before:.1}: {ratio:.1}x");
-            let target = format!("{MOST_RATIO}x");
-            table.check(format!("{label}: {cost}"), measured, target, ratio <= MOST_RATIO);
+        for ((cost, bound), (before, after)) in COSTS.into_iter().zip(before.into_iter().zip(after))
+        {
+            bound.check(table, format!("{label}: {cost}"), before, after);
         }
     }
     cluster.finish().await;

@@ -10,6 +10,7 @@
 
 mod backlog;
 mod backup;
+mod bound;
 mod dedup;
 mod empty;
 mod flush;

@@ -10,6 +10,7 @@ use tests::Cluster;
 use tests::node::Node;
 use tokio::time::sleep;
 
+use crate::bound::Bound;
 use crate::load;
 use crate::restart::ready;
 
@@ -23,6 +24,15 @@ const IDLE: Duration = Duration::from_secs(15);
 /// `USER_HZ`, the unit of CPU time in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 const REPEATS: usize = 7;
+
+/// A resource that does not level off runs out in some later year.
+const LEVEL: Bound = Bound::Ratio(1.2);
+/// An operator who asks for a snapshot notices no wait.
+const SNAPSHOT: Bound = Bound::Millis(100.0);
+/// An old broker group with little data starts as quickly as a new one with 4 GiB of log must.
+const START: Bound = Bound::Millis(1000.0);
+/// A send takes a tenth of a request that should respond within 100 ms.
+const SEND_P99: Bound = Bound::Millis(10.0);
 
 #[derive(Debug)]
 pub(super) struct Costs {
@@ -66,16 +76,16 @@ impl Costs {
         })
     }
 
-    pub(super) fn named(&self) -> [(&'static str, f64); 8] {
+    pub(super) fn named(&self) -> [(&'static str, f64, Bound); 8] {
         [
-            ("anonymous memory, MiB", self.memory_mib),
-            ("open files", self.open_files),
-            ("threads", self.threads),
-            ("state on disk, KiB", self.state_kib),
-            ("idle CPU, %", self.idle_cpu_percent),
-            ("snapshot, ms", self.snapshot_ms),
-            ("start after SIGKILL, ms", self.start_ms),
-            ("p99 of a send, ms", self.send_p99_ms),
+            ("anonymous memory, MiB", self.memory_mib, LEVEL),
+            ("open files", self.open_files, LEVEL),
+            ("threads", self.threads, LEVEL),
+            ("state on disk, KiB", self.state_kib, LEVEL),
+            ("idle CPU, %", self.idle_cpu_percent, LEVEL),
+            ("snapshot, ms", self.snapshot_ms, SNAPSHOT),
+            ("start after SIGKILL, ms", self.start_ms, START),
+            ("p99 of a send, ms", self.send_p99_ms, SEND_P99),
         ]
     }
 }

@@ -39,7 +39,6 @@ const STEP_TIME: Duration = Duration::from_millis(600);
 /// A start reads the active segment, so its time follows the size of that and not the age. With
 /// small segments, each month also has its purges and snapshots.
 const SEGMENT_SIZE: &str = "9MiB";
-const MOST_RATIO: f64 = 1.2;
 
 struct Site {
     cluster: Cluster,
@@ -67,11 +66,8 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     let young = site.costs().await?;
     site.age_to(year).await?;
     let old = site.costs().await?;
-    for ((name, young), (_, old)) in young.named().into_iter().zip(old.named()) {
-        let ratio = old / young;
-        let label = format!("day {year} against day {month}: {name}");
-        let measured = format!("{old:.1} against {young:.1}: {ratio:.2}x");
-        table.check(label, measured, format!("{MOST_RATIO}x"), ratio <= MOST_RATIO);
+    for ((name, young, bound), (_, old, _)) in young.named().into_iter().zip(old.named()) {
+        bound.check(table, format!("day {year} against day {month}: {name}"), young, old);
     }
 
     site.clock.advance(STEP, &site.cluster)?;
