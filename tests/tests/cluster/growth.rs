@@ -89,6 +89,33 @@ async fn settings_at(
     (group, quotas.into_iter().find(|quota| quota.name == "somebody"))
 }
 
+/// Stores the quota in one broker group, as an access point whose clock is a day ahead would.
+async fn put_quota_from_the_future(node: &Node, name: &str) {
+    let Change::PutQuota(mut future) = quota(5) else { unreachable!("it is a quota") };
+    future.version = proto::clock::wall_now().plus(Duration::from_hours(24)).0;
+
+    let change = Some(Change::PutQuota(future));
+    let mut request = tonic::Request::new(admin::ChangeRequest { change });
+    hop::mark(request.metadata_mut(), &name.parse().expect("a broker name"));
+    let response = node.rpc().admin().change(request).await.expect("it leads");
+    assert_eq!(response.into_inner().error, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quota_is_changed_and_lifted_after_a_change_from_a_clock_that_is_ahead() {
+    let cluster = Cluster::of(1).groups(2).start().await;
+    put_quota_from_the_future(&cluster.groups[1].leader().await.0, "broker-b").await;
+
+    for (rate, expected) in [(7, Some(7)), (0, None), (9, Some(9))] {
+        assert_eq!(change(&cluster, quota(rate)).await, None);
+        for (group, name) in cluster.groups.iter().zip(["broker-a", "broker-b"]) {
+            let (_, stored) = settings_at(&group.leader().await.0, name).await;
+            assert_eq!(stored.map(|quota| quota.messages_per_second), expected, "{name}");
+        }
+    }
+    cluster.finish().await;
+}
+
 /// The total number of messages written to a broker group's queues.
 async fn written_to(cluster: &Cluster, broker: &str) -> u64 {
     let request = admin::DescribeTopicRequest { topic: TOPIC.into() };

@@ -42,6 +42,10 @@ impl<T> Responses<T> {
         all(&self.failed)
     }
 
+    pub(super) fn has_rejection(&self) -> bool {
+        self.failed.iter().any(|(_, error)| error.fate() == Fate::Rejected)
+    }
+
     /// Like [`Self::error`], but ignores rejections if any group succeeded: not every broker group
     /// has every topic and consumer group.
     pub(super) fn error_unless_known(&self) -> Option<Error> {

@@ -39,19 +39,43 @@ impl Fanout {
         Ok(ChangeResponse::default())
     }
 
+    /// The time is a high enough version, unless an access point whose clock is ahead has made the
+    /// last change. A leader then rejects it, and only then are the stored quotas read.
     async fn put_quota(&self, caller: &Caller, mut quota: Quota) -> Result<(), Error> {
-        let lists = self.stored_quotas(caller, &self.groups(caller).await?).await;
-        let known = lists.iter().flat_map(|(_, list)| list).flatten();
-        let known = known.filter(|known| known.kind == quota.kind && known.name == quota.name);
-        quota.version = next_version(known.map(|known| known.version).max().unwrap_or(0));
-        let request = ChangeRequest { change: Some(Change::PutQuota(quota)) };
-        let responses = self.call_all::<calls::Change>(caller, request, |a| a.error.take()).await?;
+        quota.version = next_version(0);
+        let mut responses = self.write_quota(caller, &quota).await?;
+
+        if responses.has_rejection() {
+            let stored = self.stored_quota_version(caller, &quota).await?;
+            if stored > quota.version {
+                quota.version = next_version(stored);
+                responses = self.write_quota(caller, &quota).await?;
+            }
+        }
+
         let Some(mut error) = responses.error() else { return Ok(()) };
 
         if !responses.succeeded.is_empty() {
             error.message.push_str("; the other broker groups have the quota");
         }
         Err(error)
+    }
+
+    async fn write_quota(
+        &self,
+        caller: &Caller,
+        quota: &Quota,
+    ) -> Result<Responses<ChangeResponse>, Error> {
+        let request = ChangeRequest { change: Some(Change::PutQuota(quota.clone())) };
+        self.call_all::<calls::Change>(caller, request, |response| response.error.take()).await
+    }
+
+    /// The highest version among the broker groups that respond. It lists all their quotas.
+    async fn stored_quota_version(&self, caller: &Caller, quota: &Quota) -> Result<u64, Error> {
+        let lists = self.stored_quotas(caller, &self.groups(caller).await?).await;
+        let known = lists.iter().flat_map(|(_, list)| list).flatten();
+        let known = known.filter(|known| known.kind == quota.kind && known.name == quota.name);
+        Ok(known.map(|known| known.version).max().unwrap_or(0))
     }
 
     /// Changes a live setting in one broker group or in all. Each leader validates it against its
