@@ -4,6 +4,7 @@ mod clocks;
 mod dead_letters;
 mod discarded;
 mod isolation;
+mod pace;
 mod poison;
 mod priorities;
 mod receive;
@@ -58,6 +59,21 @@ pub(crate) fn push_request(group: &str, topic: &str) -> v2::ReceiveMessageReques
         message_queue: Some(queue),
         batch_size: 32,
         auto_renew: true,
+        ..Default::default()
+    }
+}
+
+/// The settings with which a push consumer registers.
+fn push_settings(group: &str, topic: &str) -> v2::Settings {
+    let entry = v2::SubscriptionEntry { topic: Some(resource(topic)), expression: None };
+    let subscription = v2::Subscription {
+        group: Some(resource(group)),
+        subscriptions: vec![entry],
+        ..Default::default()
+    };
+    v2::Settings {
+        client_type: Some(v2::ClientType::PushConsumer.into()),
+        pub_sub: Some(v2::settings::PubSub::Subscription(subscription)),
         ..Default::default()
     }
 }
