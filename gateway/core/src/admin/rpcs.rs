@@ -40,7 +40,7 @@ declare! {
         filter: filters::specs,
         lists_all: |r| {
             let is_unnamed = r.topic.is_empty() && r.group.is_empty();
-            is_unnamed || r.all_topics || r.all_groups || r.with_lagging || r.with_quotas
+            is_unnamed || r.all_topics || r.all_groups || r.with_lagging
         },
         route: custom(Fanout::specs),
     }
@@ -62,6 +62,11 @@ declare! {
     Change {
         permissions: |r| [permissions::change(r.change.as_ref())],
         audit: |r| changes::one_change(r.change.as_ref()),
+        // The audit record has the old value, and only a listing of all quotas has that of a client.
+        lists_all: |r| {
+            matches!(&r.change, Some(admin::change_request::Change::PutQuota(quota))
+                if quota.kind() == admin::LimitedKind::Client)
+        },
         route: custom(Fanout::apply_change),
     }
     ListQuotas {

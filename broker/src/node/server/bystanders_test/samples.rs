@@ -185,6 +185,7 @@ fn setting_changes(name: &str) -> Vec<Call> {
     });
     let quota =
         message!(Quota { kind: LimitedKind::Topic, name: name, messages_per_second: 1000_u64 });
+    let group_quota = admin::Quota { kind: LimitedKind::Group.into(), ..quota.clone() };
     let retention = message!(Retention { topic: name, ms: 9 * DAY_MS });
     let switch = message!(SwitchGroup { group: name, enabled: true });
     let setting = message!(LiveSetting { key: "log.retention_time", value: "4days".to_owned() });
@@ -204,6 +205,7 @@ fn setting_changes(name: &str) -> Vec<Call> {
             subscriptions: [message!(Subscription { topic: new_name, group: name })]
         },
         ChangeRequest { change: Change::PutQuota(quota) },
+        ChangeRequest { change: Change::PutQuota(group_quota) },
         ChangeRequest { change: Change::PutRetention(retention) },
         ChangeRequest { change: Change::SwitchGroup(switch) },
         ChangeRequest { change: Change::PutLiveSetting(setting) },

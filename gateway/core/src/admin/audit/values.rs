@@ -7,8 +7,8 @@ use proto::{
     BrokerName, TransactionId,
     admin::{
         GetConfigRequest, ListAttributesRequest, ListGroupOptionsRequest, ListGroupsRequest,
-        ListQueueConfigsRequest, ListQuotasRequest, ListTopicsRequest, ListTransactionsRequest,
-        RaftStatusRequest, RaftStatusResponse,
+        ListQueueConfigsRequest, ListTopicsRequest, ListTransactionsRequest, RaftStatusRequest,
+        RaftStatusResponse,
     },
 };
 use serde_json::{Value, json};
@@ -106,9 +106,9 @@ impl Reader<'_> {
                     .map(|attributes| json!(attributes.values))
             }
             Subject::Quota(kind) => {
-                let all = call!(self, ListQuotas, ListQuotasRequest {}).quotas;
-                let quota = all.iter().find(|quota| quota.kind() == kind && quota.name == name);
-                quota.map(|quota| to_json("Quota", quota))
+                let quota =
+                    self.fanout.stored_quota(self.node, self.group, kind, name).await.ok()?;
+                quota.map(|quota| to_json("Quota", &quota))
             }
             Subject::Setting => {
                 let all = call!(self, GetConfig, GetConfigRequest {}).entries;

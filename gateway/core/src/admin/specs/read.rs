@@ -58,12 +58,38 @@ impl Fanout {
         caller: &Caller,
         groups: &[BrokerName],
     ) -> Vec<(BrokerName, Result<Vec<Quota>, Error>)> {
-        let calls: Vec<_> = groups.iter().map(|group| self.quotas_of(caller, group)).collect();
+        let all = |group| self.quotas_of(caller, group, ListSpecsRequest::default());
+        let calls: Vec<_> = groups.iter().map(all).collect();
         groups.iter().cloned().zip(join_all(calls).await).collect()
     }
 
-    async fn quotas_of(&self, caller: &Caller, group: &BrokerName) -> Result<Vec<Quota>, Error> {
+    /// The quota of this name in one broker group, if it sets a limit. No request can name a client,
+    /// so for a client the leader lists all quotas. Leaders of older releases always do.
+    pub(in crate::admin) async fn stored_quota(
+        &self,
+        caller: &Caller,
+        group: &BrokerName,
+        kind: LimitedKind,
+        name: &str,
+    ) -> Result<Option<Quota>, Error> {
         let mut request = ListSpecsRequest::default();
+        match kind {
+            LimitedKind::Topic => name.clone_into(&mut request.topic),
+            LimitedKind::Group => name.clone_into(&mut request.group),
+            LimitedKind::Client | LimitedKind::Unspecified => {}
+        }
+
+        let mut quotas = self.quotas_of(caller, group, request).await?.into_iter();
+        let quota = quotas.find(|quota| quota.kind() == kind && quota.name == name);
+        Ok(quota.filter(|quota| quota.messages_per_second > 0 || quota.bytes_per_second > 0))
+    }
+
+    async fn quotas_of(
+        &self,
+        caller: &Caller,
+        group: &BrokerName,
+        mut request: ListSpecsRequest,
+    ) -> Result<Vec<Quota>, Error> {
         request.with_quotas = true;
         let catalog = self.catalog(caller, group, &request).await?;
         if catalog.feature_level >= CATCH_UP_LEVEL {

@@ -5,7 +5,7 @@ use proto::internal::spec::StoredGroup;
 use proto::{BrokerName, ConsumerGroup, Topic, queues::is_internal};
 
 use crate::api::admin::{changes, groups, lite, local::deadline, queues, topics};
-use crate::machine::{AttributeRecord, Attributes, State, TopicState};
+use crate::machine::{AttributeRecord, Attributes, QuotaTarget, SettingKey, State, TopicState};
 use crate::operations::Broker;
 use crate::replica::Error;
 
@@ -50,7 +50,15 @@ pub async fn list(broker: &Broker, request: &ListSpecsRequest) -> Result<SpecLis
         }
     }
 
-    if request.with_quotas {
+    let is_named = topic.is_some() || group.is_some();
+    if request.with_quotas && is_named && !request.all_topics && !request.all_groups {
+        let targets =
+            [topic.clone().map(QuotaTarget::Topic), group.clone().map(QuotaTarget::Group)];
+        for (of, quota) in view.quotas_of(targets.into_iter().flatten()) {
+            let version = view.setting_version(&SettingKey::quota(&of));
+            listing.quotas.push(changes::quota(of, quota, version));
+        }
+    } else if request.with_quotas {
         for (of, quota, version) in view.versioned_quotas() {
             listing.quotas.push(changes::quota(of, quota, version));
         }
