@@ -27,8 +27,8 @@ enum Kind {
 }
 
 enum Link {
-    Grpc(Rpc, Option<Telemetry>),
-    Classic(Connection),
+    Grpc(Box<Rpc>, Option<Box<Telemetry>>),
+    Classic(Box<Connection>),
 }
 
 /// One life of a consumer's process.
@@ -46,14 +46,14 @@ enum Receipt {
 impl<'a> Process<'a> {
     async fn start(cluster: &Cluster, kind: Kind, group: &'a str) -> Self {
         let address = cluster.nodes[0].addresses.client;
-        let rpc = Rpc::new(address);
+        let rpc = Box::new(Rpc::new(address));
         let link = match kind {
             Kind::Simple => Link::Grpc(rpc, None),
             Kind::Push => {
                 let stream = rpc.telemetry(push_settings(group, TOPIC)).await.expect("settings").1;
-                Link::Grpc(rpc, Some(stream))
+                Link::Grpc(rpc, Some(Box::new(stream)))
             }
-            Kind::Pop => Link::Classic(open_served(address).await),
+            Kind::Pop => Link::Classic(Box::new(open_served(address).await)),
         };
         Self { kind, group, link }
     }
@@ -248,7 +248,10 @@ async fn response_sizes(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_takes_only_a_few_more_calls() {
     let cluster = start(127).await;
-    for _ in 0..2 {
+    group(&cluster, "billing", false, 8).await;
+
+    // Only the last five attempts are made apart.
+    for _ in 0..3 {
         let mut process = Process::start(&cluster, Kind::Push, "billing").await;
         assert_eq!(response_sizes(&mut process, 127, false).await, [32, 32, 32, 31]);
         process.die().await;
@@ -260,8 +263,30 @@ async fn a_recovery_takes_only_a_few_more_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_job_that_receives_once_a_run_recovers_on_the_last_attempt_in_growing_batches() {
+    let cluster = start(127).await;
+    group(&cluster, "billing", false, 3).await;
+    let mut failing = Process::start(&cluster, Kind::Simple, "billing").await;
+    response_sizes(&mut failing, 2 * 127, false).await;
+    eventually("all messages are due", DRAIN, async || {
+        let progress = admin(&cluster, "consumerProgress -g billing").await;
+        (progress["queues"][0]["ready"] == 127).then_some(()).ok_or(progress.to_string())
+    })
+    .await;
+
+    let mut sizes = Vec::new();
+    for _ in 0..8 {
+        let mut job = Process::start(&cluster, Kind::Simple, "billing").await;
+        sizes.extend(response_sizes(&mut job, 1, true).await);
+    }
+    assert_eq!(sizes, [1, 2, 4, 8, 16, 32, 32, 32]);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn failures_that_a_push_consumer_reports_keep_their_batches() {
     let cluster = start(MESSAGES).await;
+    group(&cluster, "billing", false, 5).await;
     let rpc = cluster.nodes[0].rpc();
 
     for attempt in 1..=4 {

@@ -13,7 +13,7 @@ async fn a_consumer_group_that_reads_a_fifo_topic_without_order_is_named() {
     cluster.topic_of("orders", 1, MessageType::Fifo).await;
     send(&cluster, &cluster.producer("clicks"), 1, |_| {}).await;
     send(&cluster, &cluster.producer("orders"), 1, |system| {
-        system.message_group = Some("k".into())
+        system.message_group = Some("k".into());
     })
     .await;
     group(&cluster, "ledger", true, 9).await;

@@ -1,12 +1,11 @@
 //! Keeps a message that crashes its consumer from using up the attempts of its neighbours.
 //!
-//! A *suspect* is a message whose second or later attempt has ended without an answer. Suspects come
-//! in responses of their own. A member gets one, then two, then four, and so on until its responses
-//! are full again, so that a recovery from an outage costs only a few more calls. A last attempt is
-//! made alone. See decision 63. Uses no clock and no lock.
+//! A *suspect* is a message that has few attempts left, and whose last one ended without an answer.
+//! Suspects come in responses of their own: one, then two, then four, and so on until the responses
+//! are full again. A last attempt is made alone. See decision 63. Uses no clock and no lock.
 
 use std::cell::Cell;
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use proto::{ClientId, QueueId, QueueOffset, limits};
@@ -15,20 +14,25 @@ use crate::machine::{DueDelivery, State};
 
 /// One attempt without an answer is no evidence: every killed consumer leaves many of them.
 pub(crate) const SUSPECT_FROM_ATTEMPT: u32 = 2;
-/// Once a member may get this many suspects at a time, they are treated like other messages.
+/// Only so many of a message's last attempts are made apart, which spares shorter outages. They
+/// suffice to split a batch of 32.
+pub(crate) const SUSPECT_ATTEMPTS: u32 = 5;
+/// A simple consumer's poison message leaves one batch unanswered. More messages than this mean an
+/// outage.
+pub(crate) const OUTAGE_MESSAGES: usize = 2 * limits::RECEIVE_BATCH;
+/// Once a response may have this many suspects, they are treated like other messages.
 const FULL_RESPONSE: usize = limits::RECEIVE_BATCH;
-/// Last attempts share responses once a member has answered this many suspects in a row.
-const ANSWERS_FOR_LAST_ATTEMPTS: usize = 64;
-/// Maximum deliveries of one member whose outcome is awaited.
-const MAX_WATCHED: usize = 1024;
-/// Maximum members of one subscription that are remembered. The longest idle one is evicted.
-const MAX_MEMBERS: usize = 256;
-const MEMBER_TIMEOUT: Duration = Duration::from_mins(10);
+/// Last attempts share responses once this many suspects in a row have been answered.
+const ANSWERS_FOR_LAST_ATTEMPTS: usize = limits::RECEIVE_BATCH;
+/// Maximum deliveries of one subscription whose outcome is awaited.
+const MAX_WATCHED: usize = 256;
 /// How long further suspects wait for an answer from a consumer that reports its failures.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// A simple consumer answers nothing when it fails. If it still polls after this time, it has not
 /// crashed, and its suspects never wait again.
-const SURVIVAL_TIME: Duration = Duration::from_secs(1);
+const SURVIVAL_TIME: Duration = Duration::from_secs(10);
+/// Maximum survivors of one subscription that are remembered.
+const MAX_SURVIVORS: usize = 256;
 
 /// The attempt that a suspect is about to get.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,80 +49,102 @@ pub(crate) enum Progress {
     Unanswered,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Watched {
+    pub(crate) client: ClientId,
     pub(crate) queue: QueueId,
     pub(crate) offset: QueueOffset,
     pub(crate) delivered: Instant,
 }
 
-/// A member's course through the suspects that are due.
-#[derive(Debug)]
-pub(crate) struct Member {
-    /// How many suspects its next response may have.
-    response_size: usize,
+/// A subscription's course through the suspects that are due. Its members share it, because a job
+/// that runs briefly is a new member each time.
+#[derive(Debug, Default)]
+pub(crate) struct Course {
+    /// How often the responses have doubled since they had one suspect.
+    doublings: u32,
     /// Oldest first.
     watched: VecDeque<Watched>,
     answers_in_a_row: usize,
-    has_survived: bool,
-    /// Its last response had suspects, so other messages go next.
+    /// The simple consumers that have outlived a suspect, the earliest first.
+    survivors: VecDeque<ClientId>,
+    /// So many messages are unanswered that the last attempts are not made alone.
+    pub(crate) is_outage: bool,
+    /// The last response had suspects, so other messages go next.
     pub(crate) had_suspects: bool,
-    last_call: Instant,
 }
 
-impl Member {
-    fn new(now: Instant) -> Self {
-        Self {
-            response_size: 1,
-            watched: VecDeque::new(),
-            answers_in_a_row: 0,
-            has_survived: false,
-            had_suspects: false,
-            last_call: now,
-        }
+impl Course {
+    fn response_size(&self) -> usize {
+        1 << self.doublings
     }
 
     pub(crate) fn allowance(&self) -> Allowance {
-        let is_proven = self.answers_in_a_row >= ANSWERS_FOR_LAST_ATTEMPTS;
-        let last = if is_proven { self.response_size } else { 1 };
-        Allowance { last, other: self.response_size }
+        let are_shared = self.is_outage || self.answers_in_a_row >= ANSWERS_FOR_LAST_ATTEMPTS;
+        let last = if are_shared { self.response_size() } else { 1 };
+        Allowance { last, other: self.response_size() }
     }
 
-    /// Counts the outcomes that are known. Returns whether the member must answer before it gets
-    /// further suspects.
-    pub(crate) fn settle(
-        &mut self,
-        progress: impl Fn(&Watched) -> Progress,
-        reports_failures: bool,
-        now: Instant,
-    ) -> bool {
-        self.last_call = now;
+    pub(crate) fn is_watching(&self) -> bool {
+        !self.watched.is_empty()
+    }
+
+    /// Counts the outcomes that are known.
+    pub(crate) fn settle(&mut self, progress: impl Fn(&Watched) -> Progress) {
         while let Some(oldest) = self.watched.front() {
             match progress(oldest) {
                 Progress::Open => break,
                 Progress::Answered => self.answers_in_a_row += 1,
-                Progress::Unanswered => self.answers_in_a_row = 0,
+                Progress::Unanswered => {
+                    self.answers_in_a_row = 0;
+                    self.doublings = 0;
+                }
             }
             self.watched.pop_front();
         }
+    }
 
+    /// Whether a member must answer before it gets further suspects.
+    pub(crate) fn awaits_answer(
+        &mut self,
+        client: &ClientId,
+        progress: impl Fn(&Watched) -> Progress,
+        reports_failures: bool,
+        now: Instant,
+    ) -> bool {
+        if self.survivors.contains(client) {
+            return false;
+        }
+        let mut given = self.watched.iter().filter(|watched| watched.client == *client);
+        let Some(open) = given.rfind(|watched| progress(watched) == Progress::Open) else {
+            return false;
+        };
         if reports_failures {
-            let newest_first = self.watched.iter().rev();
-            let mut recent =
-                newest_first.take_while(|watched| now < watched.delivered + ANSWER_TIMEOUT);
-            return recent.any(|watched| progress(watched) == Progress::Open);
+            return now < open.delivered + ANSWER_TIMEOUT;
         }
 
-        let Some(open) = self.watched.front() else { return false };
-        self.has_survived |= now >= open.delivered + SURVIVAL_TIME;
-        !self.has_survived
+        let has_survived = now >= open.delivered + SURVIVAL_TIME;
+        if has_survived {
+            self.add_survivor(client);
+        }
+        !has_survived
+    }
+
+    pub(crate) fn add_survivor(&mut self, client: &ClientId) {
+        if self.survivors.contains(client) {
+            return;
+        }
+        if self.survivors.len() == MAX_SURVIVORS {
+            self.survivors.pop_front();
+        }
+        self.survivors.push_back(client.clone());
     }
 
     /// Notes a response of suspects that was planned with room for `limit` of them.
-    pub(crate) fn was_given(&mut self, suspects: impl Iterator<Item = Watched>, limit: usize) {
+    pub(crate) fn note_response(&mut self, suspects: impl Iterator<Item = Watched>, limit: usize) {
         self.had_suspects = true;
-        if limit == self.response_size {
-            self.response_size *= 2;
+        if limit == self.response_size() {
+            self.doublings += 1;
         }
 
         self.watched.extend(suspects);
@@ -130,37 +156,13 @@ impl Member {
 
     /// No suspect is due. The next ones may include another poison message.
     pub(crate) fn start_again(&mut self) {
-        self.response_size = 1;
+        self.doublings = 0;
         self.answers_in_a_row = 0;
+        self.is_outage = false;
     }
 }
 
-/// The members of one subscription that have been given suspects.
-#[derive(Debug, Default)]
-pub(crate) struct Members(HashMap<ClientId, Member>);
-
-impl Members {
-    pub(crate) fn get_mut(&mut self, client: &ClientId) -> Option<&mut Member> {
-        self.0.get_mut(client)
-    }
-
-    pub(crate) fn get_or_add(&mut self, client: &ClientId, now: Instant) -> &mut Member {
-        if !self.0.contains_key(client) {
-            self.make_room(now);
-        }
-        self.0.entry(client.clone()).or_insert_with(|| Member::new(now))
-    }
-
-    fn make_room(&mut self, now: Instant) {
-        self.0.retain(|_, member| now < member.last_call + MEMBER_TIMEOUT);
-        if self.0.len() >= MAX_MEMBERS {
-            let oldest_call = self.0.values().map(|member| member.last_call).min();
-            self.0.retain(|_, member| Some(member.last_call) > oldest_call);
-        }
-    }
-}
-
-/// How many messages a member's response may have, for each kind of suspect in it.
+/// How many messages a response may have, for each kind of suspect in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Allowance {
     last: usize,
@@ -168,9 +170,6 @@ pub(crate) struct Allowance {
 }
 
 impl Allowance {
-    /// A member that has not been given a suspect yet has this.
-    pub(crate) const FIRST: Self = Self { last: 1, other: 1 };
-
     /// `None` if the suspect needs no response of its own.
     fn limit(self, attempt: NextAttempt) -> Option<usize> {
         let limit = match attempt {
@@ -262,42 +261,50 @@ impl<'a> Sieve<'a> {
 mod tests {
     use super::*;
 
-    fn give(member: &mut Member, attempt: NextAttempt, now: Instant) -> Option<usize> {
-        let limit = member.allowance().limit(attempt)?;
-        let watched = Watched { queue: QueueId(0), offset: QueueOffset(0), delivered: now };
-        member.was_given(std::iter::repeat_n(watched, limit), limit);
+    fn client() -> ClientId {
+        "worker".parse().unwrap()
+    }
+
+    fn give(course: &mut Course, attempt: NextAttempt, delivered: Instant) -> Option<usize> {
+        let limit = course.allowance().limit(attempt)?;
+        let watched =
+            Watched { client: client(), queue: QueueId(0), offset: QueueOffset(0), delivered };
+        course.note_response(std::iter::repeat_n(watched, limit), limit);
         Some(limit)
     }
 
-    #[test]
-    fn responses_double_until_they_are_full_and_start_again_with_one() {
-        let now = Instant::now();
-        let mut member = Member::new(now);
-
-        let sizes: Vec<_> =
-            (0..9).map_while(|_| give(&mut member, NextAttempt::Other, now)).collect();
-        assert_eq!(sizes, [1, 2, 4, 8, 16]);
-        assert_eq!(give(&mut member, NextAttempt::Last, now), Some(1));
-
-        member.start_again();
-        assert_eq!(member.allowance(), Allowance::FIRST);
+    fn sizes(course: &mut Course, attempt: NextAttempt) -> Vec<usize> {
+        (0..7).map_while(|_| give(course, attempt, Instant::now())).collect()
     }
 
     #[test]
-    fn last_attempts_share_a_response_only_after_a_run_of_answers() {
-        let now = Instant::now();
-        let mut member = Member::new(now);
+    fn responses_double_until_they_are_full_and_start_again_after_a_silence() {
+        let course = &mut Course::default();
+        assert_eq!(sizes(course, NextAttempt::Other), [1, 2, 4, 8, 16]);
+        assert_eq!(sizes(course, NextAttempt::Last), [1; 7]);
+
+        course.settle(|_| Progress::Unanswered);
+        assert_eq!(sizes(course, NextAttempt::Other), [1, 2, 4, 8, 16]);
+    }
+
+    #[test]
+    fn last_attempts_share_a_response_after_a_run_of_answers_or_in_an_outage() {
+        let course = &mut Course::default();
         let mut run = |count: usize, outcome: Progress| {
             for _ in 0..count {
-                assert_eq!(give(&mut member, NextAttempt::Last, now), Some(1));
-                member.settle(|_| outcome, false, now);
+                assert_eq!(give(course, NextAttempt::Last, Instant::now()), Some(1));
+                course.settle(|_| outcome);
             }
         };
 
         run(ANSWERS_FOR_LAST_ATTEMPTS - 1, Progress::Answered);
-        run(2 * ANSWERS_FOR_LAST_ATTEMPTS, Progress::Unanswered);
+        run(1, Progress::Unanswered);
         run(ANSWERS_FOR_LAST_ATTEMPTS, Progress::Answered);
-        assert_eq!(give(&mut member, NextAttempt::Last, now), Some(2));
+        assert_eq!(sizes(course, NextAttempt::Last), [2, 4, 8, 16]);
+
+        course.start_again();
+        course.is_outage = true;
+        assert_eq!(sizes(course, NextAttempt::Last), [1, 2, 4, 8, 16]);
     }
 
     #[test]
@@ -305,32 +312,27 @@ mod tests {
         for (reports_failures, timeout) in [(false, SURVIVAL_TIME), (true, ANSWER_TIMEOUT)] {
             let start = Instant::now();
             let later = start + timeout;
-            let mut member = Member::new(start);
+            let course = &mut Course::default();
+            let waits = |course: &mut Course, outcome: Progress, now: Instant| {
+                course.awaits_answer(&client(), |_| outcome, reports_failures, now)
+            };
 
-            give(&mut member, NextAttempt::Other, start);
-            assert!(member.settle(|_| Progress::Open, reports_failures, start));
-            assert!(!member.settle(|_| Progress::Open, reports_failures, later));
+            give(course, NextAttempt::Other, start);
+            assert!(waits(course, Progress::Open, start));
+            assert!(!waits(course, Progress::Answered, start));
+            assert!(!waits(course, Progress::Open, later));
 
-            give(&mut member, NextAttempt::Other, later);
-            assert_eq!(
-                member.settle(|_| Progress::Open, reports_failures, later),
-                reports_failures
-            );
-            assert!(!member.settle(|_| Progress::Answered, reports_failures, later));
+            give(course, NextAttempt::Other, later);
+            assert_eq!(waits(course, Progress::Open, later), reports_failures);
         }
     }
 
     #[test]
-    fn members_that_come_and_go_are_forgotten() {
-        let start = Instant::now();
-        let mut members = Members::default();
-        for number in 0..2 * MAX_MEMBERS {
-            let now = start + Duration::from_millis(number as u64);
-            members.get_or_add(&format!("c{number}").parse().unwrap(), now);
+    fn the_earliest_survivors_are_forgotten() {
+        let mut course = Course::default();
+        for number in 0..2 * MAX_SURVIVORS {
+            course.add_survivor(&format!("c{number}").parse().unwrap());
         }
-        assert_eq!(members.0.len(), MAX_MEMBERS);
-
-        members.get_or_add(&"late".parse().unwrap(), start + 2 * MEMBER_TIMEOUT);
-        assert_eq!(members.0.len(), 1);
+        assert_eq!(course.survivors.len(), MAX_SURVIVORS);
     }
 }

@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use proto::{ClientId, QueueId, QueueOffset, internal::Unpoisoned};
+use proto::{QueueId, QueueOffset, internal::Unpoisoned};
 
 use crate::operations::clients::Names;
-use crate::operations::delivery::plan::suspects::{Member, Members};
+use crate::operations::delivery::plan::suspects::Course;
 use crate::replica::SubscriptionKey;
 
 /// The reservations of all consumer groups and topics.
@@ -28,12 +28,13 @@ pub struct ReservationTable {
     reserved: Mutex<ReservedOffsets>,
 }
 
-/// The reserved offsets, the queue at which the next call starts, and the members with suspects.
+/// The reserved offsets, the queue at which the next call starts, and the course through the
+/// suspects.
 #[derive(Debug, Default)]
 pub struct ReservedOffsets {
     queues: BTreeMap<QueueId, ReservedQueue>,
     turn: u32,
-    pub(crate) members: Members,
+    pub(crate) course: Course,
 }
 
 #[derive(Debug, Default)]
@@ -126,13 +127,12 @@ impl ReservedOffsets {
         self.queues.contains_key(&queue)
     }
 
-    /// A member that has been given suspects, together with [`Self::is_pending`].
-    pub(super) fn member(
+    /// The course through the suspects, together with [`Self::is_pending`].
+    pub(super) fn course_and_pending(
         &mut self,
-        client: &ClientId,
-    ) -> Option<(&mut Member, impl Fn(QueueId) -> bool + use<'_>)> {
+    ) -> (&mut Course, impl Fn(QueueId) -> bool + use<'_>) {
         let queues = &self.queues;
-        Some((self.members.get_mut(client)?, |queue| queues.contains_key(&queue)))
+        (&mut self.course, |queue| queues.contains_key(&queue))
     }
 
     /// Number of reserved redeliveries.

@@ -1,18 +1,20 @@
 //! Decides whether a receive call gets suspects or other messages; see `plan::suspects`.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use proto::Timestamp;
+use proto::{ClientId, Timestamp};
 
 use super::reservations::ReservedOffsets;
 use crate::machine::subscriptions::keys::in_flight::Delivery;
-use crate::machine::{DueDelivery, State};
+use crate::machine::{DueDelivery, DuePosition, State};
 use crate::monitoring::guards::Guard;
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::plan::QueueView;
 use crate::operations::delivery::plan::skipped::Skipped;
 use crate::operations::delivery::plan::suspects::{
-    Allowance, LeftOut, NextAttempt, Progress, SUSPECT_FROM_ATTEMPT, Sieve, Watched,
+    LeftOut, NextAttempt, OUTAGE_MESSAGES, Progress, SUSPECT_ATTEMPTS, SUSPECT_FROM_ATTEMPT, Sieve,
+    Watched,
 };
 use crate::operations::delivery::plan::unordered::{PickRequest, Plan, Planned};
 use crate::operations::messages::ReceiveRequest;
@@ -20,13 +22,8 @@ use crate::replica::Error;
 
 /// How often a call scans while suspects wait for its client's answer. An answer wakes no call.
 pub(super) const ANSWER_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Where a member stands at the start of a plan.
-struct Standing {
-    allowance: Allowance,
-    must_answer: bool,
-    had_suspects: bool,
-}
+/// Maximum unacknowledged messages that are examined for an outage.
+const OUTAGE_SCAN: usize = 4 * OUTAGE_MESSAGES;
 
 impl DeliveryOps {
     /// Like [`Self::plan`], but suspects get a plan of their own.
@@ -40,28 +37,46 @@ impl DeliveryOps {
     ) -> Result<Option<P>, Error> {
         let reports_failures = poll.auto_renew || skipped.is_classic;
         let is_on = self.replica.is_on(Guard::PoisonMessages);
+        let has_survived = Cell::new(false);
         let suspicion = |state: &State, due: &DueDelivery| {
-            is_on.then(|| self.suspicion(state, poll, due, reports_failures)).flatten()
+            let attempt = next_attempt(state, poll, due).filter(|_| is_on)?;
+            let (delivery, holder) =
+                state.held_delivery(&poll.group, &poll.topic, due.queue, due.offset)?;
+            if reports_failures {
+                return Some(attempt).filter(|_| !self.is_answered(&delivery, holder, poll));
+            }
+
+            // A simple consumer that changes the invisible duration may only be asking for more time.
+            has_survived.set(has_survived.get() || *holder == poll.client);
+            Some(attempt)
         };
-        let standing = self.standing(poll, reserved, reports_failures, pick_request.now);
+        let mut must_answer = self.settle(poll, reserved, reports_failures, pick_request.now);
         skipped.awaits_answer = false;
 
-        let sieve = Sieve::of_others(&suspicion, standing.allowance);
+        let sieve = Sieve::of_others(&suspicion, reserved.course.allowance());
         let plan_others = |queues: &QueueView<'_>| planner(queues, reserved, pick_request);
         let Some(mut others) = self.plan(poll, skipped, Some(&sieve), plan_others)? else {
             return Ok(None);
         };
 
+        let course = &mut reserved.course;
         let Some(left_out) = sieve.left_out() else {
-            let member = reserved.members.get_mut(&poll.client);
-            if let Some(member) = member.filter(|_| !sieve.has_met_suspect()) {
-                member.start_again();
+            if !sieve.has_met_suspect() {
+                course.start_again();
             }
             return Ok(Some(others));
         };
+        if has_survived.get() {
+            course.add_survivor(&poll.client);
+            must_answer = false;
+        }
+        if !reports_failures && !course.is_outage {
+            course.is_outage = self.view.read(|state| is_outage(state, poll));
+        }
+
         others.plan_mut().more = true;
-        skipped.awaits_answer = standing.must_answer;
-        if standing.must_answer || goes_first(&mut others, left_out, standing.had_suspects) {
+        skipped.awaits_answer = must_answer;
+        if must_answer || goes_first(&mut others, left_out, course.had_suspects) {
             return Ok(Some(others));
         }
 
@@ -89,16 +104,14 @@ impl DeliveryOps {
         plan: &Plan,
     ) {
         let Some(limit) = plan.suspect_limit else {
-            if let Some(member) = reserved.members.get_mut(&poll.client) {
-                member.had_suspects = false;
-            }
+            reserved.course.had_suspects = false;
             return;
         };
 
         let delivered = Instant::now();
-        let suspects =
-            plan.stamps.keys().map(|&(queue, offset)| Watched { queue, offset, delivered });
-        reserved.members.get_or_add(&poll.client, delivered).was_given(suspects, limit);
+        let watch =
+            |&(queue, offset)| Watched { client: poll.client.clone(), queue, offset, delivered };
+        reserved.course.note_response(plan.stamps.keys().map(watch), limit);
 
         if let Some((queue, offset)) = plan.stamps.keys().min() {
             let reason = format_args!("offset {offset} of queue {queue} got no answer again");
@@ -106,73 +119,75 @@ impl DeliveryOps {
         }
     }
 
-    fn suspicion(
-        &self,
-        state: &State,
-        poll: &ReceiveRequest,
-        due: &DueDelivery,
-        reports_failures: bool,
-    ) -> Option<NextAttempt> {
-        if due.attempt < SUSPECT_FROM_ATTEMPT {
-            return None;
-        }
-        let config = state.group(&poll.group).filter(|config| !config.is_exhausted(due.attempt))?;
-
-        // A simple consumer that changes the invisible duration may only be asking for more time.
-        if reports_failures {
-            let (delivery, holder) =
-                state.held_delivery(&poll.group, &poll.topic, due.queue, due.offset)?;
-            if is_changed(&delivery, poll) && !self.clients.released.contains(holder) {
-                return None;
-            }
-        }
-
-        let is_last = config.is_exhausted(due.attempt.saturating_add(1));
-        Some(if is_last { NextAttempt::Last } else { NextAttempt::Other })
+    /// Whether a consumer has moved the end of its delivery. The members of a consumer group are taken
+    /// to use the same invisible duration.
+    fn is_answered(&self, delivery: &Delivery, holder: &ClientId, poll: &ReceiveRequest) -> bool {
+        let is_moved = !delivery.auto_renew && delivery.due != delivery.since.plus(poll.invisible);
+        is_moved && !self.clients.released.contains(holder)
     }
 
-    fn standing(
+    /// Counts the outcomes of the suspects that were delivered. Returns whether the client must answer
+    /// before it gets further ones.
+    fn settle(
         &self,
         poll: &ReceiveRequest,
         reserved: &mut ReservedOffsets,
         reports_failures: bool,
         log_time: Timestamp,
-    ) -> Standing {
-        let Some((member, is_pending)) = reserved.member(&poll.client) else {
-            return Standing {
-                allowance: Allowance::FIRST,
-                must_answer: false,
-                had_suspects: false,
-            };
-        };
+    ) -> bool {
+        let (course, is_pending) = reserved.course_and_pending();
+        if !course.is_watching() {
+            return false;
+        }
 
         let now = Instant::now();
-        let must_answer = self.view.read(|state| {
+        self.view.read(|state| {
             let progress = |watched: &Watched| {
-                let Watched { queue, offset, delivered } = *watched;
-                let has_timed_out = !poll.auto_renew && now >= delivered + poll.invisible;
+                let Watched { queue, offset, .. } = *watched;
+                let is_own = watched.client == poll.client;
+                let has_timed_out = !poll.auto_renew && now >= watched.delivered + poll.invisible;
 
                 match state.held_delivery(&poll.group, &poll.topic, queue, offset) {
-                    // It may have become a dead letter, or another member may have consumed it.
-                    _ if has_timed_out => Progress::Unanswered,
+                    // It has probably become a dead letter. A member that has left may be a job that
+                    // acknowledged it long ago.
+                    None if has_timed_out && is_own => Progress::Unanswered,
                     None => Progress::Answered,
                     Some((held, _)) if held.due <= log_time && is_pending(queue) => Progress::Open,
-                    Some((_, holder)) if *holder != poll.client => Progress::Unanswered,
-                    Some((held, _)) if is_changed(&held, poll) => Progress::Answered,
-                    Some((held, _)) if held.due <= log_time => Progress::Unanswered,
+                    Some((_, holder)) if *holder != watched.client => Progress::Unanswered,
+                    Some((held, holder)) if self.is_answered(&held, holder, poll) => {
+                        Progress::Answered
+                    }
+                    Some((held, _)) if held.due <= log_time || has_timed_out => {
+                        Progress::Unanswered
+                    }
                     Some(_) => Progress::Open,
                 }
             };
-            member.settle(progress, reports_failures, now)
-        });
-        Standing { allowance: member.allowance(), must_answer, had_suspects: member.had_suspects }
+            course.settle(progress);
+            course.awaits_answer(&poll.client, progress, reports_failures, now)
+        })
     }
 }
 
-/// Whether the end of a delivery was moved, by its consumer or by a release. The members of a
-/// consumer group are taken to use the same invisible duration.
-fn is_changed(delivery: &Delivery, poll: &ReceiveRequest) -> bool {
-    !delivery.auto_renew && delivery.due != delivery.since.plus(poll.invisible)
+/// `None` if the message has had too few attempts to be a suspect, or has none left.
+fn next_attempt(state: &State, poll: &ReceiveRequest, due: &DueDelivery) -> Option<NextAttempt> {
+    if due.attempt < SUSPECT_FROM_ATTEMPT {
+        return None;
+    }
+
+    match state.group(&poll.group)?.max_attempts.saturating_sub(due.attempt) {
+        1 => Some(NextAttempt::Last),
+        2..=SUSPECT_ATTEMPTS => Some(NextAttempt::Other),
+        _ => None,
+    }
+}
+
+/// Whether more messages near their last attempt than a poison message would explain.
+fn is_outage(state: &State, poll: &ReceiveRequest) -> bool {
+    let ever = Timestamp(u64::MAX);
+    let unacked = state.due_in_served(&poll.group, &poll.topic, DuePosition::default(), ever);
+    let suspects = unacked.take(OUTAGE_SCAN).filter_map(|(_, due)| next_attempt(state, poll, &due));
+    suspects.count() > OUTAGE_MESSAGES
 }
 
 /// Suspects and other messages take turns, so that small responses starve neither.
