@@ -3,18 +3,14 @@
 use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
-use proto::admin::{
-    ConfigEntry, GetConfigRequest, GetConfigResponse, LiveSetting, PreviewRetentionRequest,
-    change_request::Change,
-};
+use proto::admin::{ConfigEntry, LiveSetting, PreviewRetentionRequest, change_request::Change};
 use serde_json::json;
 
+use super::name_server_lists::{self, KEY as NAME_SERVERS};
+use super::node_config::config;
 use crate::{
     admin::{
-        session::{
-            Session, change,
-            nodes::{BrokerSelector, Node},
-        },
+        session::{Session, change, nodes::BrokerSelector},
         topics::retention::{self, Preview},
         ui::confirmation::Confirmation,
     },
@@ -23,7 +19,6 @@ use crate::{
     terminal,
 };
 
-const NAME_SERVERS: &str = "namesrv";
 const NAME_SERVERS_ADVICE: &str = "put the list into each broker's settings too. Take a removed \
     NameServer out of the clients' lists and stop it: its routes are no longer updated";
 
@@ -108,14 +103,6 @@ impl Get {
     }
 }
 
-pub(crate) async fn config(through: &Session, node: &Node) -> Result<GetConfigResponse> {
-    let session = node.session(through).await?;
-    let response =
-        session.call(GetConfigRequest {}, |mut c, r| async move { c.get_config(r).await }).await?;
-    Failure::of(response.error.clone())?;
-    Ok(response)
-}
-
 #[derive(Debug, Args)]
 pub struct Update {
     #[command(flatten)]
@@ -155,6 +142,10 @@ impl Update {
             let preview = Preview::of(session, settings.iter().map(request).collect()).await;
             preview.confirm(limit, "updateBrokerConfig with a higher value", &self.confirmation)?;
         }
+
+        // The access point may not list them afterwards.
+        let changes_name_servers = self.key == NAME_SERVERS;
+        let nodes = if changes_name_servers { self.of.nodes(session).await? } else { Vec::new() };
         for (done, setting) in settings.into_iter().enumerate() {
             let changed = change::change(session, Change::PutLiveSetting(setting)).await;
             if changed.is_err() && done > 0 {
@@ -163,6 +154,10 @@ impl Update {
             }
             changed?;
         }
+        for warning in name_server_lists::warnings(session, &nodes).await {
+            terminal::warn(&warning);
+        }
+
         let summary = match &self.value {
             Some(value) => format!("{} = {value}", self.key),
             None => format!("{} is reset to each node's startup value", self.key),
@@ -171,7 +166,7 @@ impl Update {
             "done": "updated", "key": self.key, "value": self.value, "brokers": brokers,
         });
         let report = Report::new(json).line(format!("{summary}, on {}", brokers.join(", ")));
-        let sets_name_servers = self.key == NAME_SERVERS && self.value.is_some();
+        let sets_name_servers = changes_name_servers && self.value.is_some();
         let advice = sets_name_servers.then(|| NAME_SERVERS_ADVICE.to_owned());
         Ok(limit.into_iter().chain(advice).fold(report, Report::line))
     }

@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 use super::rocketmq::consumers::Group;
 use crate::{
     admin::{
-        brokers::{broker_config, retire_broker, stats::stats},
+        brokers::{node_config, retire_broker, stats::stats},
         security::users::Users,
         session::{
             Session,
@@ -45,7 +45,7 @@ pub(super) struct Target {
 impl Target {
     pub(super) async fn find(session: &Session, selector: &BrokerSelector) -> Result<Self> {
         let nodes = selector.nodes(session).await?;
-        let read = |node| try_join(broker_config::config(session, node), stats(session, node));
+        let read = |node| try_join(node_config::config(session, node), stats(session, node));
         let configs = join_all(nodes.iter().map(read)).await;
         let mut target = Self::default();
         let mut errors = BTreeMap::new();

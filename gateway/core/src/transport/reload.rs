@@ -96,8 +96,14 @@ impl Transport {
                     Some(reload) => reload().await,
                     None => Ok(()),
                 };
-                let error = reloaded.as_ref().and(settings.as_ref()).err();
-                supervisor::record_reload(error.map(String::as_str));
+                let error = match (&reloaded, settings) {
+                    (Err(error), _) => Some(format!("the old files stay in use: {error}")),
+                    (Ok(()), Err(error)) => {
+                        Some(format!("the certificates are reloaded, but {error}"))
+                    }
+                    (Ok(()), Ok(())) => None,
+                };
+                supervisor::record_reload(error.as_deref());
             }
             match reloaded {
                 Ok(()) => {

@@ -11,7 +11,7 @@ use tests::{Cluster, eventually};
 
 use super::running::Running;
 use super::shell::{Shell, assert_has};
-use crate::remoting::{commit, open_served, send};
+use crate::remoting::{commit, open_served, push_heartbeat, send};
 
 async fn until_ok(shell: &Shell<'_>, line: &str) {
     eventually(line, CATCH_UP, async || match shell.run(line).await {
@@ -148,6 +148,24 @@ async fn extend_topics_leaves_out_and_names_those_with_an_order() {
     let fifo = shell.json("extendTopics -b broker-b -t f*,marked --includeFifo --yes").await;
     assert_eq!(fifo["extended"], json!(["fifo"]));
     assert_eq!(Vec::from_iter(reasons(&fifo).into_keys()), ["frozen", "marked"]);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn extend_topics_leaves_out_a_topic_with_a_broadcasting_consumer() {
+    let cluster = Cluster::of(1).groups(2).start().await;
+    let shell = Shell(&cluster);
+    until_ok(&shell, "updateTopic -t orders -b broker-a -w 2").await;
+    let mut consumer = open_served(cluster.nodes[0].addresses.client).await;
+    consumer.ok(push_heartbeat("cache", "caches", "BROADCASTING")).await;
+
+    let report = shell.json("extendTopics -b broker-b --yes").await;
+    assert_has(reasons(&report)["orders"], "broadcasting consumers would skip messages (caches)");
+
+    shell.ok("updateTopic -t orders -b broker-b -r 2 -w 0").await;
+    assert_eq!(writable_on(&cluster, "broker-b").await, [] as [&str; 0]);
+    shell.ok("updateTopic -t orders -b broker-b -w 2").await;
+    assert_eq!(writable_on(&cluster, "broker-b").await, ["orders"]);
     cluster.finish().await;
 }
 

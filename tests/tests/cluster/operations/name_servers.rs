@@ -207,5 +207,9 @@ async fn a_replica_with_other_name_servers_keeps_them() {
     let mut values: Vec<String> = lists(&cluster).await.into_iter().map(|list| list.0).collect();
     values.retain(|value| *value != list);
     assert_eq!(values, [other.address.to_string()]);
+
+    let (_, output) =
+        run_at(&cluster, &cluster.leader().await.0, "updateBrokerConfig -k namesrv --own").await;
+    assert_contains(&output, &["different NameServers", &format!("has {}", other.address)]);
     cluster.finish().await;
 }

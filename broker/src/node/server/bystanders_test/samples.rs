@@ -168,7 +168,7 @@ fn message_changes(broker: &Broker, name: &str, plain: &str) -> Vec<Call> {
         ResetOffsetsRequest { topic: plain, group: plain, to: To::Begin(true) },
         ReleaseHandoverRequest { topic: plain, group: plain },
         ReleaseRolloutRequest { topic: plain, group: plain },
-        SkipRetriesRequest { topic: plain, group: plain },
+        SkipRetriesRequest { topic: name, group: name },
         PurgeMessagesRequest { topic: plain, before_ms: wall_now().0, dry_run: true },
         PurgeMessagesRequest { topic: plain, before_ms: wall_now().0 },
     ]

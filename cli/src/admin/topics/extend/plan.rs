@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// No broker learns how a classic producer chooses its queue.
-const BLIND_SPOT: &str = "brokers cannot see a classic producer's queue selector, or an orderly consumer that has shut down. More queues reorder such messages, so name their topics with --exclude";
+const BLIND_SPOT: &str = "brokers cannot see a classic producer's queue selector, or an orderly or broadcasting consumer that has shut down. More queues reorder such messages, or make the broadcasting consumer skip some, so name their topics with --exclude";
 
 #[derive(Default)]
 pub(super) struct Plan {

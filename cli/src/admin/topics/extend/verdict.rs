@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{
     admin::{
-        GroupSpec, ListQueueConfigsRequest, QueueConfig, TopicHost, TopicOptions, TopicSpec,
-        topic_move::Stage,
+        GroupSpec, ListQueueConfigsRequest, ListSubscriptionsRequest, QueueConfig, TopicHost,
+        TopicOptions, TopicSpec, topic_move::Stage,
     },
     queues::can_write,
     v2::{MessageType, Permission},
@@ -78,7 +78,11 @@ impl Examiner<'_> {
             .placement_reason(topic, &configs)
             .or_else(|| self.settings_reason(topic))
             .or_else(|| self.consumers_reason(topic, &configs));
-        match reason {
+        if let Some(reason) = reason {
+            return Ok(Verdict::LeaveOut(reason));
+        }
+
+        match self.broadcast_reason(topic).await? {
             Some(reason) => Ok(Verdict::LeaveOut(reason)),
             None => self.dry_run(topic).await,
         }
@@ -165,6 +169,28 @@ impl Examiner<'_> {
         let names = named(readers.filter(|name| !self.groups.contains_key(*name)))?;
         let text = format!("the settings of its consumer groups could not be read ({names})");
         Some(Reason::new("unknown", text))
+    }
+
+    /// A broadcasting consumer would start the new queues at their end.
+    async fn broadcast_reason(&self, topic: &TopicSpec) -> Result<Option<Reason>, Failure> {
+        let mut request = ListSubscriptionsRequest::default();
+        request.topic.clone_from(&topic.topic);
+
+        let call =
+            self.session.call(request, |mut c, r| async move { c.list_subscriptions(r).await });
+        let response = call.await?;
+        Failure::of(response.error)?;
+
+        let broadcasting = response.subscriptions.iter().filter(|subscription| {
+            subscription.members.iter().any(|member| member.is_broadcasting)
+        });
+        let names = named(broadcasting.map(|subscription| &subscription.group));
+        Ok(names.map(|names| {
+            Reason::new(
+                "broadcast",
+                format!("broadcasting consumers would skip messages ({names})"),
+            )
+        }))
     }
 
     /// The access point knows further risks, such as deduplication and low feature levels.

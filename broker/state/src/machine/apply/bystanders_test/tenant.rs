@@ -31,6 +31,7 @@ pub(crate) fn commands(number: u32) -> Vec<Command> {
     let parts = [
         tenant.messages(number),
         tenant.consumption(),
+        tenant.classic_retry(),
         tenant.dead_letters(),
         tenant.lite_topic(),
         tenant.access(),
@@ -107,6 +108,16 @@ impl Tenant {
             Command::Pop(Pop { group: self.group(), topic: self.topic(), ..first_message }),
             Command::LockQueues(QueueLocks { group: self.group(), client: self.client(), queues }),
             Command::PutFilters(PutFilters { group: self.group(), topic: self.topic(), filters }),
+        ]
+    }
+
+    fn classic_retry(&self) -> Vec<Command> {
+        let topic = proto::remoting::retry_topic(&self.group());
+        let messages = vec![delayed(DISTANT_FUTURE, self.message())];
+
+        vec![
+            put_topic(topic.as_str(), config(1, 1)),
+            Command::AppendDelayed(AppendDelayed { topic, queue: QUEUE, messages }),
         ]
     }
 
