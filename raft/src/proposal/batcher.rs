@@ -17,7 +17,7 @@ use bytes::Bytes;
 use proto::internal::linger::{ENOUGH_SENDS, MIN_SENDS};
 use tokio::time::Instant;
 
-use super::linger::Linger;
+use super::linger::{Linger, Trial};
 use super::pipeline::Pipeline;
 use crate::Limits;
 
@@ -39,7 +39,7 @@ pub(crate) struct QueuedCommand<A> {
 
 impl<A> QueuedCommand<A> {
     fn size(&self) -> BatchSize {
-        BatchSize { bytes: self.len, commands: 1, sends: self.sends, rounds: 0 }
+        BatchSize { bytes: self.len, commands: 1, sends: self.sends, rounds: 0, singles: 0 }
     }
 }
 
@@ -57,6 +57,7 @@ pub(crate) struct BatchSize {
     commands: usize,
     sends: usize,
     rounds: usize,
+    singles: usize,
 }
 
 /// Why a command was not accepted.
@@ -75,6 +76,8 @@ pub(crate) struct Batcher<A> {
     queued_bytes: usize,
     /// The rounds of sends since the last entry.
     queued_rounds: usize,
+    /// The sends since the last entry that came in no round.
+    queued_singles: usize,
     next_ticket: u64,
     /// Accepted but unacknowledged: queued, in flight, or committed and unapplied.
     unacked_bytes: usize,
@@ -85,6 +88,7 @@ pub(crate) struct Batcher<A> {
     /// The spacing after the last entry has not passed yet.
     is_spacing: bool,
     linger: Option<Linger>,
+    trial: Trial,
     /// The last committed entry had enough sends for a linger, in it or behind it.
     pub(super) has_many_sends: bool,
     unapplied_bytes: usize,
@@ -100,6 +104,7 @@ impl<A> Batcher<A> {
             queue: VecDeque::new(),
             queued_bytes: 0,
             queued_rounds: 0,
+            queued_singles: 0,
             next_ticket: 0,
             unacked_bytes: 0,
             unacked_commands: 0,
@@ -108,6 +113,7 @@ impl<A> Batcher<A> {
             pipeline: Pipeline::default(),
             is_spacing: false,
             linger: None,
+            trial: Trial::default(),
             has_many_sends: false,
             unapplied_bytes: 0,
             closed: false,
@@ -145,6 +151,18 @@ impl<A> Batcher<A> {
         self.queued_bytes += len;
         self.queue.push_back(QueuedCommand { ticket, parts, len, sends, ack });
         self.linger.take_if(|linger| linger.command_arrived(sends));
+        Ok(ticket)
+    }
+
+    /// Like [`Batcher::offer`], for one send that is in no round.
+    pub(crate) fn offer_single(&mut self, parts: Vec<Bytes>, ack: A) -> Result<Ticket, Declined> {
+        if self.trial.is_paused() {
+            return self.offer(parts, 0, ack);
+        }
+
+        let ticket = self.offer(parts, 1, ack)?;
+        self.queued_singles += 1;
+        self.linger.take_if(Linger::round_arrived);
         Ok(ticket)
     }
 
@@ -218,7 +236,8 @@ impl<A> Batcher<A> {
         self.queued_bytes -= bytes;
         let sends = commands.iter().map(|queued| queued.sends).sum();
         let rounds = std::mem::take(&mut self.queued_rounds);
-        let size = BatchSize { bytes, commands: commands.len(), sends, rounds };
+        let singles = std::mem::take(&mut self.queued_singles);
+        let size = BatchSize { bytes, commands: commands.len(), sends, rounds, singles };
         Some(CommandBatch { size, commands })
     }
 
@@ -244,12 +263,14 @@ impl<A> Batcher<A> {
         let mut queued = self.queue.iter().take(ENOUGH_SENDS).map(|queued| queued.sends);
         let waiting = queued.clone().sum();
         self.has_many_sends = size.sends + waiting >= MIN_SENDS;
+        self.trial.count_entry(if self.has_many_sends { size.singles } else { 0 }, waiting);
+
         let is_alone = self.entries_in_flight == 0 && self.pipeline.depth == 0;
         let is_small = size.bytes < self.limits.entry_bytes / 2;
         if !(self.has_many_sends && is_alone && is_small && queued.all(|sends| sends > 0)) {
             return None;
         }
-        Linger::after(size.rounds, took, waiting)
+        Linger::after(size.rounds, size.singles, took, waiting)
     }
 
     /// Records that a committed batch was applied and acknowledged.
@@ -275,6 +296,7 @@ impl<A> Batcher<A> {
         let drained: Vec<_> = self.queue.drain(..).collect();
         self.queued_bytes = 0;
         self.queued_rounds = 0;
+        self.queued_singles = 0;
         for queued in &drained {
             self.release(queued.size());
         }
@@ -413,6 +435,51 @@ mod tests {
         tokio::time::advance(Duration::from_millis(3)).await;
         offer_round(&mut batcher, 1);
         assert!(batcher.is_ready(), "a round arrives late");
+    }
+
+    fn offer_singles(batcher: &mut Batcher<usize>, count: usize) {
+        for _ in 0..count {
+            batcher.offer_single(command(1), 0).unwrap();
+        }
+    }
+
+    /// Commits the queued commands while `arriving` single sends come.
+    fn commit_beside(batcher: &mut Batcher<usize>, arriving: usize) {
+        batcher.end_delay();
+        let entry = batcher.next().unwrap();
+        offer_singles(batcher, arriving);
+        batcher.committed(entry.size, Duration::from_millis(1));
+        batcher.applied(entry.size);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_entry_waits_for_blocking_single_senders_but_not_for_a_lone_one() {
+        for (senders, awaited) in [(1, 1), (5, 1), (16, 14)] {
+            let mut batcher = Batcher::new(Limits::default());
+            offer_singles(&mut batcher, senders);
+
+            for _ in 0..100 {
+                commit_beside(&mut batcher, 0);
+                offer_singles(&mut batcher, awaited - 1);
+                assert!(!batcher.is_ready(), "{senders} senders");
+                offer_singles(&mut batcher, 1);
+                assert!(batcher.is_ready(), "{senders} senders");
+                offer_singles(&mut batcher, senders - awaited);
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn single_sends_that_keep_their_own_pace_seldom_wait() {
+        let mut batcher = Batcher::new(Limits::default());
+        offer_singles(&mut batcher, 8);
+
+        let mut lingers = 0;
+        for _ in 0..1000 {
+            commit_beside(&mut batcher, 8);
+            lingers += usize::from(!batcher.is_ready());
+        }
+        assert!((1..100).contains(&lingers), "{lingers}");
     }
 
     /// How many commands of `len` bytes leave as entries while none is committed.

@@ -94,7 +94,14 @@ impl Proposals {
         let early_deadline = Instant::now() + Duration::from_millis(300);
         let deadline = if Bug::B26.is_injected() { deadline.min(early_deadline) } else { deadline };
         let (ack, outcome) = oneshot::channel();
-        let ticket = self.update(|batcher| batcher.offer(parts, sends, ack));
+        let is_single = sends > 0 && TOGETHER.get() != self.address();
+        let ticket = self.update(|batcher| {
+            if is_single {
+                batcher.offer_single(parts, ack)
+            } else {
+                batcher.offer(parts, sends, ack)
+            }
+        });
         let ticket = ticket.map_err(|declined| self.error(declined))?;
         match tokio::time::timeout_at(deadline, outcome).await {
             Ok(Ok(outcome)) => outcome,

@@ -37,7 +37,7 @@ impl Replica {
         self.submit_sends(parts, 0, deadline).await
     }
 
-    /// Like [`Self::submit`], for a command that stores this many classic sends. Its entry
+    /// Like [`Self::submit`], for a command that stores this many sends. Its entry
     /// may wait briefly for those of other producers.
     pub(crate) async fn submit_sends(
         &self,

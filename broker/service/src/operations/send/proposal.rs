@@ -47,8 +47,7 @@ impl SendOps {
             return Box::pin(self.submit_apart([first, command], deadline)).await;
         }
 
-        // No access point can tell whether a gRPC producer blocks, so only classic sends may linger.
-        let sends = if draft.source.is_classic() { draft.requests() } else { 0 };
+        let sends = if draft.source == Source::Import { 0 } else { draft.requests() };
         let parts = command.encode();
         drop(command);
 

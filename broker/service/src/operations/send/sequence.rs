@@ -100,7 +100,7 @@ impl SendOps {
         mut drafts: Vec<Draft<'_>>,
         deadline: Instant,
     ) -> Vec<Result<Receipt, Error>> {
-        // The batcher counts the rounds of classic sends, and a lone gRPC send is none.
+        // A gRPC send arrives on its own, and the batcher counts it apart from rounds.
         if matches!(&drafts[..], [only] if !only.source.is_classic()) {
             return self.propose(drafts.remove(0), deadline).await;
         }
