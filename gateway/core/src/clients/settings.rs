@@ -42,6 +42,11 @@ pub const CONSUMER_BACKOFF: [Duration; 18] = [
     Duration::from_secs(7200),
 ];
 
+/// The messages that an unordered push consumer asks for. The leader grants that many only to a member
+/// that acknowledges quickly.
+#[doc(hidden)]
+pub const PUSH_BATCH: usize = 256;
+
 /// Clients are given the highest quota; the leader enforces that of their consumer group.
 const LITE_QUOTA: i32 = proto::lite::MAX_CLIENT_QUOTA.cast_signed();
 
@@ -96,9 +101,13 @@ fn merge_subscription(
 ) -> Subscription {
     let lite = matches!(kind, ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer);
     let lite_topic_bytes = i32::try_from(limits::LITE_TOPIC_BYTES).expect("a small figure");
+    let is_ordered = lite || group.is_some_and(|group| group.fifo);
+    let is_unordered_push = kind == ClientType::PushConsumer && !is_ordered;
+    let batch = if is_unordered_push { PUSH_BATCH } else { limits::RECEIVE_BATCH };
+
     Subscription {
-        fifo: Some(lite || group.is_some_and(|group| group.fifo)),
-        receive_batch_size: Some(i32::try_from(limits::RECEIVE_BATCH).expect("a small figure")),
+        fifo: Some(is_ordered),
+        receive_batch_size: Some(i32::try_from(batch).expect("a small figure")),
         long_polling_timeout: Some(clock::to_wire(limits::LONG_POLL_MAX)),
         lite_subscription_quota: lite.then_some(LITE_QUOTA),
         max_lite_topic_size: lite.then_some(lite_topic_bytes),

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use futures::Stream;
+use gateway_core::settings::PUSH_BATCH;
 use gateway_core::{Caller, LeaderError, ReceiveStream, status::refusal};
 use proto::clock::{self, wall_now};
 use proto::v2::receive_message_response::Content;
@@ -37,6 +38,7 @@ impl BrokerAdapter {
             return Err(status::leader_error(&error));
         }
         let start = Instant::now();
+        let asked = usize::try_from(request.batch_size).unwrap_or(0).min(PUSH_BATCH);
         let poll = match parse(&self.broker, caller, request, start) {
             Ok(poll) => poll,
             Err(error) => {
@@ -51,7 +53,7 @@ impl BrokerAdapter {
         };
         self.broker.delivery.release_repeated_attempt(&poll);
         let (result, response) = oneshot::channel();
-        tokio::spawn(serve(Arc::clone(&self.broker), poll, caller.bulk_receive, result));
+        tokio::spawn(serve(Arc::clone(&self.broker), poll, asked, caller.bulk_receive, result));
         Ok(Box::pin(ResponseStream { state: State::Waiting(response) }))
     }
 }
@@ -73,7 +75,8 @@ fn parse(
     let asked =
         request.long_polling_timeout.as_ref().map(|d| clock::duration(d).unwrap_or_default());
     let wait = polling_time(asked, caller.remaining(now))?;
-    let most = if caller.bulk_receive { limits::BULK_RECEIVE_BATCH } else { limits::RECEIVE_BATCH };
+    let is_bulk = caller.bulk_receive && !request.auto_renew;
+    let most = if is_bulk { limits::BULK_RECEIVE_BATCH } else { limits::RECEIVE_BATCH };
     Ok(ReceiveRequest {
         client,
         group,
@@ -102,16 +105,18 @@ type Outcome = Result<Batch, Error>;
 async fn serve(
     broker: Arc<Broker>,
     poll: ReceiveRequest,
+    asked: usize,
     crc32: bool,
     mut result: oneshot::Sender<Outcome>,
 ) {
     let start = Instant::now();
     let registration =
         broker.clients.current_filters.register(poll.subscriber(), poll.filter.clone());
+    let asked = if poll.auto_renew { asked } else { poll.batch };
     let outcome = loop {
         let found = tokio::select! {
             () = result.closed() => return,
-            found = broker.delivery.find(&poll) => found,
+            found = broker.delivery.find_at_pace(&poll, asked) => found,
         };
         match found {
             Ok(None) => break Ok(Delivery::default()),
@@ -134,6 +139,10 @@ async fn serve(
         }
     };
     drop(registration);
+    if let Some(delivery) = outcome.as_ref().ok().filter(|_| asked > poll.batch) {
+        broker.delivery.note_pace(&poll, delivery);
+    }
+
     let status = match &outcome {
         Ok(delivery) if delivery.messages.is_empty() => status::no_new_message(),
         Ok(_) => status::ok(),

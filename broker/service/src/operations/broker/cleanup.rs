@@ -39,6 +39,7 @@ pub async fn run(broker: Arc<Broker>) {
                     broker.prune_leader_tables();
                     broker.rollouts.prune_members();
                     broker.replica.incidents.prune();
+                    broker.delivery.paces.expire(Instant::now());
                 })
                 .await;
             }

@@ -18,7 +18,7 @@ impl ClientOps {
     ) -> Result<Vec<Queue>, Error> {
         locks.queues.retain(|queue| {
             self.view.queue_range(&queue.topic, queue.id).is_ok()
-                || self.catalog.is_future_retry_queue(queue)
+                || self.catalog.is_future_queue(queue)
         });
         let mut held = Vec::new();
         for locks in self.by_holder_name(locks) {

@@ -27,6 +27,7 @@ use in_flight::receipts::Receipts;
 use in_flight::unconfirmed::UnconfirmedDeliveries;
 use plan::message_groups::MessageGroupCache;
 use plan::redeliveries::Sweeps;
+use pop::pace::Paces;
 use pop::reservations::Reservations;
 
 #[derive(Debug)]
@@ -42,6 +43,7 @@ pub struct DeliveryOps {
     rollouts: Arc<RolloutOps>,
     pub(super) reservations: Reservations,
     pub(super) sweeps: Sweeps,
+    pub(super) paces: Paces,
     /// Cached message groups of FIFO messages that await delivery.
     blocks: MessageGroupCache,
     ack_merger: Arc<AckMerger>,
@@ -58,6 +60,7 @@ impl DeliveryOps {
         Self {
             reservations: Reservations::default(),
             sweeps: Sweeps::default(),
+            paces: Paces::default(),
             blocks: MessageGroupCache::default(),
             ack_merger: Arc::default(),
             receipts: Mutex::default(),

@@ -29,6 +29,8 @@ pub(crate) struct Skipped {
     pub(crate) misses: Misses,
     /// The poll is a classic pop.
     pub(crate) is_classic: bool,
+    /// The size of an unordered response, if it may exceed the poll's; see `pace`.
+    pub(crate) larger_batch: Option<usize>,
     /// The last scan has left out suspects, because the client has not answered the previous ones.
     pub(crate) awaits_answer: bool,
 }

@@ -5,6 +5,7 @@ pub mod durations;
 mod filter;
 pub(crate) mod filter_state;
 mod offloaded;
+pub(crate) mod pace;
 pub mod receive;
 mod receive_fifo;
 pub(crate) mod receive_lite;

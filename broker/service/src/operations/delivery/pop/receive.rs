@@ -212,6 +212,7 @@ impl DeliveryOps {
         if let Some(pending_pop) = self.try_take(poll, &subscription, &mut skipped).await? {
             return Ok(Some(pending_pop));
         }
+        skipped.larger_batch = None;
         loop {
             // Register first and then scan again, so that no wake-up is missed.
             let Ok(wait) = self.replica.waiting.join(&subscription) else {
@@ -417,7 +418,8 @@ impl DeliveryOps {
         let table = self.reservations.at(subscription);
         poll_fn(|context| {
             let mut reserved = table.lock();
-            let pick_request = self.pick_request(poll, first, filter_state);
+            let mut pick_request = self.pick_request(poll, first, filter_state);
+            pick_request.messages = skipped.larger_batch.unwrap_or(poll.batch);
             let planned = self.plan_receive(
                 poll,
                 skipped,

@@ -71,7 +71,7 @@ const FIXED: &[Fixed] = &[
     fixed(
         "grpcClientConsumerLongPollingBatchSize",
         "32",
-        "a gRPC push consumer receives up to 32 messages at a time",
+        "a gRPC push consumer receives 32 messages at a time, and up to 256 while it keeps up",
     ),
     derived(
         "useEndpointPortFromRequest",
