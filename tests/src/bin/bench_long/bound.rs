@@ -24,7 +24,7 @@ impl Bound {
         match self {
             Self::Ratio(most) => table.check(label, measured, format!("{most}x"), ratio <= most),
             Self::Millis(most) => {
-                table.check(label, measured, format!("{most} ms"), second <= most)
+                table.check(label, measured, format!("{most} ms"), second <= most);
             }
         }
     }
