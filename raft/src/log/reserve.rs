@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use proto::internal::{ErrorChain, Unpoisoned};
-use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open, statvfs};
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 /// The reserve takes at most 1/`MAX_SHARE` of its file system.
 const MAX_SHARE: u64 = 8;
@@ -94,10 +94,9 @@ impl Reserve {
         if more == 0 {
             return Ok(());
         }
-        let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
         let file = match slot {
             Some(file) => file,
-            None => slot.insert(open(&self.dir, flags, Mode::WUSR)?.into()),
+            None => slot.insert(tempfile::tempfile_in(&self.dir)?),
         };
         Ok(fallocate(file, FallocateFlags::empty(), held, more)?)
     }
