@@ -24,8 +24,12 @@ endif
 # Compiles the named binaries and their dependencies, nothing else. `-p tests` only makes cargo
 # select the same features as for the demo and the benchmarks, so each dependency is built once.
 BUILD_RELEASE := .ci/cargo build --locked --release -p broker -p namesrv -p cli -p tests $(SHIPPED:%=--bin %)
-FOR_ARM64 := .ci/arm64 "$(TARGET)/arm64"
-ARM64_RELEASE := $(TARGET)/arm64/aarch64-unknown-linux-gnu/release
+# The archives' binaries are a build of their own, for older systems.
+ARCH := $(shell uname -m)
+FOR_DIST := .ci/portable $(ARCH) "$(TARGET)/portable"
+DIST_RELEASE := $(TARGET)/portable/$(ARCH)-unknown-linux-gnu/release
+FOR_ARM64 := .ci/portable aarch64 "$(TARGET)/portable"
+ARM64_RELEASE := $(TARGET)/portable/aarch64-unknown-linux-gnu/release
 VERSION = $(shell sed -n 's/^version = "\(.*\)"$$/\1/p' Cargo.toml)
 # `--examples` makes cargo select the features of dev-dependencies, so `cargo test` reuses this build.
 BUILD_TEST := .ci/cargo build --locked --workspace --all-features --profile test --examples
@@ -47,9 +51,9 @@ CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo cluster install test test-all test-long test-clients test-apps test-backup test-deploy test-machines test-arm64 test-tutorials lint advisories fix check \
+.PHONY: help demo cluster install test test-all test-long test-clients test-apps test-backup test-deploy test-machines test-dist test-arm64 test-tutorials lint advisories fix check \
 	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short api-baseline doc dist dist-arm64 package \
-	release build programs programs-test clients packages packages-clients packages-faults
+	release portable build programs programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 16
@@ -64,10 +68,10 @@ cluster: release ## run a local cluster until Ctrl-C (ARGS=flags of mqadmin loca
 install: release ## install the shipped binaries into PREFIX/bin (PREFIX=/usr/local, DESTDIR)
 	@.ci/dist install "$(RELEASE)" "$(DESTDIR)$(PREFIX:~/%=$(HOME)/%)"
 
-dist: release ## build the release archive, in dist/ of the target directory
+dist: portable ## build the release archive, in dist/ of the target directory; with micromamba, for glibc 2.17
 	@.ci/packages dist
-	@.ci/dist check "$(RELEASE)"
-	@.ci/dist pack "$(RELEASE)" "$(TARGET)/dist"
+	@$(FOR_DIST) .ci/dist check "$(DIST_RELEASE)"
+	@$(FOR_DIST) .ci/dist pack "$(DIST_RELEASE)" "$(TARGET)/dist"
 
 dist-arm64: packages ## cross-compile the release archive for ARM64, into the same directory
 	@.ci/packages dist
@@ -79,7 +83,7 @@ test: programs$(filter -test,-$(PROFILE)) clients ## unit, property, crash and c
 	@$(call RUN_TESTS,$(PROFILE)) $(if $(filter test,$(PROFILE)),--skip=shipped::) $(ONLY)
 
 test-all: ## every suite, and a table of results; needs root, micromamba and an idle machine
-	@.ci/suites lint test test-long test-clients test-apps test-tutorials test-backup test-deploy test-machines test-arm64 jepsen bench-timing
+	@.ci/suites lint test test-long test-clients test-apps test-tutorials test-backup test-deploy test-machines test-dist test-arm64 jepsen bench-timing
 
 test-long: programs clients ## cluster tests at full volume, upgrades from the releases, and operator runs
 	@MQTEST_RELEASED="$$(.ci/released "$(TARGET)/released")"; export MQTEST_RELEASED; \
@@ -100,21 +104,25 @@ test-backup: programs packages-clients ## continuous backup against MinIO and Se
 	@.ci/object-stores "$(TARGET)/object-stores"
 	@$(call RUN_TESTS,release) --test=object_stores $(ONLY)
 
-test-deploy: release packages-clients ## the Helm chart, the image, Compose and the three-machine set-up; needs root and micromamba (ONLY=NAME)
+test-deploy: portable packages-clients ## the Helm chart, the image, Compose and the three-machine set-up; needs root and micromamba (ONLY=NAME)
 	@.ci/packages deploy
-	tests/deploy/run "$(RELEASE)" "$(TARGET)/deploy" $(ONLY:%=-k %)
+	tests/deploy/run "$(DIST_RELEASE)" "$(TARGET)/deploy" $(ONLY:%=-k %)
 
-test-machines: release packages-clients ## the units and the chart in virtual machines, with systemd and a kubelet; needs root and micromamba (ONLY=NAME)
+test-machines: portable packages-clients ## the units and the chart in virtual machines, with systemd and a kubelet; needs root and micromamba (ONLY=NAME)
 	@.ci/packages deploy
 	@.ci/packages machines
-	tests/deploy/machines/run "$(RELEASE)" "$(TARGET)/deploy" $(ONLY:%=-k %)
+	tests/deploy/machines/run "$(DIST_RELEASE)" "$(TARGET)/deploy" $(ONLY:%=-k %)
+
+test-dist: dist clients ## the archive with glibc 2.17 and the system calls of Linux 3.10; needs micromamba (ONLY=NAME)
+	@$(FOR_DIST) .ci/emulate "$(TARGET)/dist/raftmq-$(VERSION)-$(ARCH)-linux.tar.gz" "$(TARGET)/portable/old-linux"
+	@$(call RUN_TESTS_IN,$(TARGET)/portable/old-linux/bin) --test=archives --test=cluster $(or $(ONLY),old_linux:: fixture::)
 
 # Emulated servers are too slow to run many tests at a time.
 test-arm64: TEST_THREADS = 2
 test-arm64: dist-arm64 release clients ## the ARM64 archive under qemu: a leader kill, mixed replicas and the stored fixtures (ONLY=NAME)
-	@.ci/emulate "$(TARGET)/dist/raftmq-$(VERSION)-aarch64-linux.tar.gz" "$(TARGET)/arm64/emulated"
-	@MQTEST_NATIVE_DIR="$(RELEASE)" $(call RUN_TESTS_IN,$(TARGET)/arm64/emulated/bin) \
-		--test=arm64 --test=cluster $(or $(ONLY),architectures:: fixture::)
+	@$(FOR_ARM64) .ci/emulate "$(TARGET)/dist/raftmq-$(VERSION)-aarch64-linux.tar.gz" "$(TARGET)/portable/arm64"
+	@MQTEST_NATIVE_DIR="$(RELEASE)" $(call RUN_TESTS_IN,$(TARGET)/portable/arm64/bin) \
+		--test=archives --test=cluster $(or $(ONLY),architectures:: fixture::)
 
 test-tutorials: release packages-clients ## the tutorials in docs/develop (ONLY=Java, Spring, Go, Python or part of a test's name)
 	@.ci/packages tutorials
@@ -200,6 +208,9 @@ doc: packages ## API documentation of all crates
 
 release: packages ## the shipped binaries, in release/ of the target directory
 	$(BUILD_RELEASE)
+
+portable: packages
+	$(FOR_DIST) $(BUILD_RELEASE)
 
 # debug/ gets copies, for scripts that run the binaries from there.
 build: programs ## all binaries: shipped, fault suite, demo and benchmarks

@@ -148,6 +148,19 @@ def standard_library() -> Component:
     )
 
 
+def gcc_runtime(toolchain: Path) -> Component:
+    """The parts of GCC that .ci/portable links in."""
+    version = next(toolchain.glob("lib/gcc/*/*")).name
+    return Component(
+        "libstdc++ and libgcc",
+        version,
+        "GPL-3.0-or-later WITH GCC-exception-3.1",
+        "https://gcc.gnu.org/git/gcc.git",
+        f"pkg:generic/gcc@{version}",
+        [read(toolchain / "share/licenses/gcc/RUNTIME.LIBRARY.EXCEPTION")],
+    )
+
+
 def components() -> tuple[list[Component], set[str]]:
     """All third-party components, and the package URLs of those that our own crates use."""
     linked = linked_crates()
@@ -161,7 +174,9 @@ def components() -> tuple[list[Component], set[str]]:
         for name, version, checksum in re.findall(locked, read(ROOT / "Cargo.lock"))
     }
     found = [standard_library()]
-    direct = {found[0].purl}
+    if toolchain := os.environ.get("DIST_GCC"):
+        found.append(gcc_runtime(Path(toolchain)))
+    direct = {component.purl for component in found}
     for package in packages:
         name, version = package["name"], package["version"]
         purl = crate_purl(name, version)

@@ -74,6 +74,24 @@ fn archive_holds_working_binaries_and_deployment_files() {
     assert_components_are_listed(&root);
 }
 
+#[test]
+fn binaries_that_need_a_newer_system_are_not_packed() {
+    let programs = program("broker").with_file_name("");
+    let scratch = tempfile::tempdir().expect("a directory");
+
+    let mut pack = Command::new(repository().join(".ci/dist"));
+    pack.arg("pack").arg(programs).arg(scratch.path()).env("DIST_GLIBC", "2.17");
+    let output = pack.output().expect("bash runs it");
+
+    let text = output_text(&output);
+    assert!(!output.status.success(), "{text}");
+    for excess in ["broker needs more than glibc 2.17", "libstdc++.so.6", "GLIBC_2.18"] {
+        assert!(text.contains(excess), "{text}");
+    }
+    assert!(!text.contains("GLIBC_2.17") && !text.contains("libc.so"), "{text}");
+    assert_eq!(scratch.path().read_dir().expect("a directory").count(), 0);
+}
+
 fn assert_components_are_listed(root: &Path) {
     let read = |name| std::fs::read_to_string(root.join(name)).expect(name);
     let notices = read("THIRD-PARTY-NOTICES.txt");

@@ -1,5 +1,50 @@
-//! The ARM64 archive under an emulator. `make test-arm64` runs this, and the fixtures of
-//! `cluster/fixture`, with `MQTEST_BIN_DIR` set to scripts that start the emulated binaries.
+//! The release archives on other systems than this one. `make test-dist` and `make test-arm64` each
+//! run one module, and the fixtures of `cluster/fixture`, with `MQTEST_BIN_DIR` set to the scripts of
+//! `.ci/emulate`.
+
+mod old_linux {
+    use std::fs;
+    use std::os::unix::fs::MetadataExt;
+    use std::path::PathBuf;
+
+    use tests::cluster::CATCH_UP;
+    use tests::official_load::Load;
+    use tests::{Cluster, eventually};
+
+    fn proc_path(cluster: &Cluster, name: &str) -> PathBuf {
+        let pid = cluster.nodes[0].process().pid().expect("the broker runs");
+        PathBuf::from(format!("/proc/{pid}/{name}"))
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn three_replicas_lose_nothing_when_their_leader_is_killed() {
+        let cluster = Cluster::of(3).start().await;
+        cluster.topic("orders", 4).await;
+        let mut load = Load::on(&cluster, "orders").await;
+        load.goes_on(200).await;
+
+        let maps = fs::read_to_string(proc_path(&cluster, "maps")).unwrap();
+        let libraries: Vec<_> = maps.lines().filter(|line| line.contains(".so")).collect();
+        assert!(libraries.iter().any(|line| line.ends_with("/libc-2.17.so")), "{maps}");
+        assert!(libraries.iter().all(|line| line.ends_with("-2.17.so")), "{maps}");
+
+        load.ends_without_the_leader(cluster).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_broker_reserves_space_for_snapshots() {
+        let cluster = Cluster::of(1).start().await;
+
+        eventually("the broker holds a file without a name", CATCH_UP, async || {
+            let descriptors = fs::read_dir(proc_path(&cluster, "fd")).unwrap().flatten();
+            let unnamed = descriptors
+                .filter_map(|descriptor| fs::metadata(descriptor.path()).ok())
+                .find(|file| file.is_file() && file.nlink() == 0 && file.blocks() > 0);
+            unnamed.map(drop).ok_or_else(|| "there is none".to_owned())
+        })
+        .await;
+    }
+}
 
 mod architectures {
     use std::path::PathBuf;
