@@ -46,7 +46,8 @@ x-broker: &broker
   healthcheck:
     test: [CMD, mqadmin, clusterList, -n, "127.0.0.1:8081"]
     interval: 5s
-    timeout: 3s
+    # This includes the time that the engine takes to start the command, which is seconds on a busy machine.
+    timeout: 20s
     retries: 12
 x-namesrv: &namesrv
   <<: *server
