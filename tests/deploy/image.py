@@ -36,8 +36,8 @@ class Image:
         run(*BUILDAH, "commit", "--rm", base, "base")
         flags = ["--isolation=chroot", "--pull-never", "--build-arg=BASE=localhost/base", "--tag=raftmq"]
         run(*BUILDAH, "build", *flags, "--file", ARCHIVE / "deploy/Containerfile", ARCHIVE)
-        self.container = run(*BUILDAH, "from", "--pull-never", "raftmq").strip()
-        self.root = Path(run(*BUILDAH, "mount", self.container).strip())
+        container = run(*BUILDAH, "from", "--pull-never", "raftmq").strip()
+        self.root = Path(run(*BUILDAH, "mount", container).strip())
         self.config = json.loads(run(*BUILDAH, "inspect", "--type=image", "raftmq"))["OCIv1"]["config"]
 
     def enter(self, host: Host, mounts: Mapping[str, Path], env: Mapping[str, str], user: str = "", cwd: str = "") -> Command:

@@ -12,6 +12,8 @@ from processes import CACHE, WORK, Command, eventually
 from queue_history import Event
 
 CONSUMERS = {"push", "orderly", "grpc-push"}
+# The prefix for clients on the tests' own host. Java looks up the machine's name.
+ON_HOST = ["unshare", "--uts", "sh", "-ec", 'hostname localhost; exec "$@"', "sh"]
 
 
 def mqadmin(prefix: Command, address: str, security: Path | None) -> Command:
