@@ -152,11 +152,15 @@ class DockerCompose(EngineTest):
 
         eventually("three brokers are healthy", lambda: len(healthy_brokers()) == 3, 2 * TIMEOUT_SECONDS)
 
+    def create_topic_as_the_page_does(self):
+        """An emulated guest can be slow enough for elections, so requests to this cluster are repeated."""
+        eventually("the topic is created", lambda: self.shell(blocks(PAGE, "Compose")[0]), TIMEOUT_SECONDS)
+
     def test_up_gives_a_secured_cluster_and_the_console(self):
         self.up(span(PAGE, "Compose", "directory, "))
         security = self.fetch_security()
 
-        self.shell(blocks(PAGE, "Compose")[0])
+        self.create_topic_as_the_page_does()
 
         self.assert_delivers(self.address, security)
         self.assert_refuses_strangers(self.address, security)
@@ -165,7 +169,8 @@ class DockerCompose(EngineTest):
         self.assertEqual(self.shell("stat -c %u security/admin.yml"), f"{engine.OWNER}\n")
 
         inner_address = span(PAGE, "Compose", "from the host, or")
-        self.shell(f"docker compose exec broker-2 mqadmin -n {inner_address} sendMessage -t orders -p hello")
+        send = f"docker compose exec broker-2 mqadmin -n {inner_address} sendMessage -t orders -p hello"
+        eventually("a container sends", lambda: self.shell(send))
 
         listeners = [line.split()[3] for line in self.shell("ss -Hltnp | grep docker-proxy").splitlines()]
         self.assertCountEqual(listeners, [f"127.0.0.1:{port}" for port in PUBLISHED_PORTS])
@@ -179,8 +184,8 @@ class DockerCompose(EngineTest):
     def test_a_broker_replaces_itself_and_all_stop_in_time(self):
         self.up("docker compose up")
         admin = mqadmin([], self.address, self.fetch_security())
-        self.shell(blocks(PAGE, "Compose")[0])
-        run(*admin, "sendMessage", "-t", "orders", "-p", "two apples")
+        self.create_topic_as_the_page_does()
+        eventually("a message is sent", lambda: run(*admin, "sendMessage", "-t", "orders", "-p", "two apples"))
 
         def voters():
             return sorted(re.findall(r"broker-a +(\d+) +(?:leader|follower) ", run(*admin, "clusterList")))
@@ -191,7 +196,7 @@ class DockerCompose(EngineTest):
         self.wait_until_healthy()
         eventually("node 4 has replaced node 3", lambda: voters() == ["1", "2", "4"])
         eventually("the replicas are equal", lambda: run(*admin, "verifyReplicas"))
-        self.assertIn("two apples", run(*admin, "consumeMessage", "-t", "orders"))
+        self.assertIn("two apples", eventually("it serves", lambda: run(*admin, "consumeMessage", "-t", "orders")))
 
         self.shell("docker compose stop")
         self.assertEqual(self.shell("docker inspect -f '{{.State.ExitCode}}' $(docker ps -aq)").split(), ["0"] * 6)
