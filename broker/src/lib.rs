@@ -24,21 +24,14 @@
 //! - every queue, buffer and wait has a bound;
 //! - only [`grpc::status`] names a RocketMQ code.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
-#![cfg_attr(test, allow(unexpected_cfgs, reason = ".ci/rustc sets count_steps"))]
-#![cfg_attr(test, allow(unreachable_pub, reason = "the lower layers are private modules here"))]
 
 mod compat;
 mod node;
 
-#[cfg(not(test))]
 use broker_service::{
     api, monitoring, offline, operations, replica, service_compat, settings, tier,
 };
-#[cfg(not(test))]
 use broker_state::{machine, state_compat, store};
-
-#[cfg(test)]
-include!("lower_layers_test.rs");
 
 /// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
 #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! Counts the basic blocks that threads execute in the broker's unit tests, which `.ci/rustc`
+//! Counts the basic blocks that threads execute in `broker/costs`, which `.ci/rustc`
 //! instruments. Unlike a time, the count does not depend on the machine or its load. Without
 //! instrumentation, every count is 0.
 

@@ -3,9 +3,7 @@
 //! This crate is no interface: programs use `broker`, which re-exports the released items. A member
 //! of a released type that is `#[doc(hidden)]` outside `service_compat` is for our own crates only.
 
-// The unit tests are compiled into `broker`: see `lower_layers_test.rs` there.
-#![cfg(not(test))]
-#![warn(clippy::unwrap_used)]
+#![cfg_attr(not(test), warn(clippy::unwrap_used))]
 #![allow(missing_debug_implementations, reason = "the API check covers the released types")]
 #![allow(rustdoc::private_intra_doc_links, reason = "its readers are maintainers")]
 

@@ -10,7 +10,7 @@ use tests::binaries::repository;
 
 /// The workspace crates that each crate may use, by their folders. `jepsen` is a black-box test:
 /// only its simulation links the servers.
-const DEPENDENCIES: [(&str, &[&str]); 18] = [
+const DEPENDENCIES: [(&str, &[&str]); 19] = [
     ("proto", &[]),
     ("commitlog", &[]),
     ("raft", &["commitlog", "proto"]),
@@ -36,6 +36,10 @@ const DEPENDENCIES: [(&str, &[&str]); 18] = [
             "gateway",
             "proto",
         ],
+    ),
+    (
+        "broker/costs",
+        &["raft", "backup", "commitlog", "console", "gateway/core", "gateway", "proto", "tests"],
     ),
     ("namesrv", &["console", "gateway", "proto"]),
     ("client", &["proto"]),
@@ -403,7 +407,7 @@ fn file_names_are_specific() {
 #[test]
 fn every_library_warns_of_unwrap() {
     // These are tests, a binary, and a list of re-exports.
-    let exempt = ["tests", "tests/api", "jepsen/sim", "gateway"];
+    let exempt = ["tests", "tests/api", "broker/costs", "jepsen/sim", "gateway"];
     for (krate, _) in DEPENDENCIES.iter().filter(|(krate, _)| !exempt.contains(krate)) {
         let lib = fs::read_to_string(repository().join(krate).join("src/lib.rs"));
         let lib = lib.unwrap_or_else(|e| panic!("{krate}/src/lib.rs: {e}"));

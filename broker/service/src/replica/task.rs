@@ -1,6 +1,6 @@
 //! A background task, with a declaration of its cost.
 //!
-//! `node/server/bystanders_test` takes every task that a broker starts, and checks its declaration.
+//! `broker/costs` takes every task that a broker starts, and checks its declaration.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -32,7 +32,7 @@ impl Task {
     }
 
     pub(crate) fn spawn_on(self, tasks: &mut JoinSet<()>, runtime: &Handle) {
-        #[cfg(test)]
+        #[cfg(count_steps)]
         if let Some(test) = INTERCEPTOR.with(|sender| sender.get().cloned()) {
             return drop(test.send(self));
         }
@@ -42,7 +42,7 @@ impl Task {
     }
 }
 
-#[cfg(test)]
+#[cfg(count_steps)]
 thread_local! {
     /// Gets the tasks that this thread would spawn.
     pub(crate) static INTERCEPTOR: std::cell::OnceCell<std::sync::mpsc::Sender<Task>> =

@@ -17,10 +17,10 @@ use crate::settings::{Config, RouteMode};
 
 /// A broker with the parts that route requests to it and to other nodes.
 #[derive(Debug)]
-pub(super) struct AccessPoint {
+pub(crate) struct AccessPoint {
     pub(super) broker: Arc<Broker>,
-    pub(super) gateway: Gateway<BrokerAdapter, Arc<RemoteDirectory>>,
-    pub(super) endpoints: Arc<NodeEndpoints>,
+    pub(crate) gateway: Gateway<BrokerAdapter, Arc<RemoteDirectory>>,
+    pub(crate) endpoints: Arc<NodeEndpoints>,
     pub(super) registration: Registration,
 }
 

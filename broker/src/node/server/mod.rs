@@ -16,8 +16,6 @@
 
 mod access_point;
 mod background;
-#[cfg(test)]
-mod bystanders_test;
 mod environment;
 pub(crate) mod error;
 mod listeners;
@@ -56,7 +54,7 @@ use services::Serving;
 /// A running broker.
 #[derive(Debug)]
 pub struct Server {
-    node: AccessPoint,
+    pub(crate) node: AccessPoint,
     client_addr: std::net::SocketAddr,
     metrics_addr: Option<std::net::SocketAddr>,
     serving: Serving,

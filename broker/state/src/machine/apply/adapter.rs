@@ -30,10 +30,10 @@ pub struct Machine {
 
 type Listener = dyn Fn(&[Effect]) + Send + Sync;
 
-#[cfg(not(test))]
+#[cfg(not(count_steps))]
 type ReadGuard<'a> = RwLockReadGuard<'a, State>;
-/// Tests count the steps for which a reader keeps applies waiting.
-#[cfg(test)]
+/// `broker/costs` counts the steps for which a reader keeps applies waiting.
+#[cfg(count_steps)]
 type ReadGuard<'a> = tests::steps::Held<RwLockReadGuard<'a, State>>;
 
 /// A shared read handle to the state. Reads never see a partial `apply`, and block the next one:

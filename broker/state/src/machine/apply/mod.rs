@@ -4,8 +4,6 @@ pub mod adapter;
 #[cfg(test)]
 mod aging_test;
 #[cfg(test)]
-pub(crate) mod bystanders_test;
-#[cfg(test)]
 mod classic_test;
 #[cfg(test)]
 mod codec_test;
@@ -15,6 +13,8 @@ mod digest;
 pub mod entries;
 #[cfg(test)]
 mod fifo_test;
+#[cfg(any(test, count_steps))]
+pub(crate) mod generator_test;
 #[cfg(test)]
 mod golden_test;
 #[cfg(test)]
@@ -28,8 +28,8 @@ mod raise_level;
 mod rollouts;
 #[cfg(test)]
 mod rollouts_test;
-#[cfg(test)]
-pub(crate) mod script;
+#[cfg(any(test, feature = "test-support"))]
+pub mod script;
 pub mod table;
 #[cfg(test)]
 mod tier_test;

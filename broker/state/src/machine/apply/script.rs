@@ -2,6 +2,12 @@
 //!
 //! By default the topic is `orders`, the consumer group `audit` and the client `worker`. Time is
 //! log time.
+#![allow(
+    clippy::unwrap_used,
+    clippy::new_without_default,
+    missing_debug_implementations,
+    reason = "only tests use it"
+)]
 
 use std::sync::Arc;
 
@@ -34,24 +40,24 @@ use crate::store::memory::Memory;
 /// The distance between entries, so that each has its own segment.
 const SEGMENT: u64 = 1000;
 
-pub(crate) struct Script {
-    pub(crate) state: State,
+pub struct Script {
+    pub state: State,
     kv: Arc<Memory>,
     index: u64,
     now: u64,
     /// The effects of the last command.
-    pub(crate) effects: Vec<Effect>,
+    pub effects: Vec<Effect>,
 }
 
-pub(crate) fn topic() -> Topic {
+pub fn topic() -> Topic {
     "orders".parse().unwrap()
 }
 
-pub(crate) fn group() -> ConsumerGroup {
+pub fn group() -> ConsumerGroup {
     "audit".parse().unwrap()
 }
 
-pub(crate) fn config(queues: u32, version: u64) -> TopicConfig {
+pub fn config(queues: u32, version: u64) -> TopicConfig {
     TopicConfig {
         queues,
         permission: v2::Permission::ReadWrite,
@@ -62,26 +68,26 @@ pub(crate) fn config(queues: u32, version: u64) -> TopicConfig {
 }
 
 /// A message without tag, keys and dedup id.
-pub(crate) fn message(body: &'static str) -> NewMessage {
+pub fn message(body: &'static str) -> NewMessage {
     let bytes = Bytes::from_static(body.as_bytes());
     NewMessage { tag_hash: 0, key_hashes: vec![], dedupe: None, bytes }
 }
 
-pub(crate) fn delayed(due: u64, message: NewMessage) -> DelayedMessage {
+pub fn delayed(due: u64, message: NewMessage) -> DelayedMessage {
     DelayedMessage { due: Timestamp(due), message }
 }
 
 /// The result for a message that has just been given a timer.
-pub(crate) fn waits(due: u64, number: u64) -> ScheduleResult {
+pub fn waits(due: u64, number: u64) -> ScheduleResult {
     ScheduleResult::Waits { timer: TimerId { due: Timestamp(due), number }, repeated: false }
 }
 
-pub(crate) fn handle(granted: &Granted) -> Handle {
+pub fn handle(granted: &Granted) -> Handle {
     Handle { queue: granted.queue, offset: granted.offset, delivery: granted.delivery }
 }
 
 /// A pick of new offsets out of a range.
-pub(crate) fn pick(queue: u32, range: std::ops::Range<u64>, fresh: &[u64]) -> Pick {
+pub fn pick(queue: u32, range: std::ops::Range<u64>, fresh: &[u64]) -> Pick {
     Pick {
         queue: QueueId(queue),
         from: QueueOffset(range.start),
@@ -91,7 +97,7 @@ pub(crate) fn pick(queue: u32, range: std::ops::Range<u64>, fresh: &[u64]) -> Pi
     }
 }
 
-pub(crate) fn pop(client: &str, picks: Vec<Pick>) -> Pop {
+pub fn pop(client: &str, picks: Vec<Pick>) -> Pop {
     Pop {
         group: group(),
         topic: topic(),
@@ -102,30 +108,30 @@ pub(crate) fn pop(client: &str, picks: Vec<Pick>) -> Pop {
     }
 }
 
-pub(crate) fn append(queue: u32, messages: &[NewMessage]) -> Command {
+pub fn append(queue: u32, messages: &[NewMessage]) -> Command {
     let topic = topic();
     let queue = QueueId(queue);
     let messages = messages.to_vec();
     Command::Append(Append { topic, queue, messages })
 }
 
-pub(crate) fn ack(handles: &[Handle]) -> Command {
+pub fn ack(handles: &[Handle]) -> Command {
     Command::Ack(Ack { group: group(), topic: topic(), handles: handles.to_vec() })
 }
 
-pub(crate) fn commit(queue: u32, offset: u64) -> Command {
+pub fn commit(queue: u32, offset: u64) -> Command {
     let group = group();
     let topic = topic();
     let offset = QueueOffset(offset);
     Command::CommitOffset(CommitOffset { group, topic, queue: QueueId(queue), offset })
 }
 
-pub(crate) fn reset(queues: &[(u32, ResetTo)]) -> Command {
+pub fn reset(queues: &[(u32, ResetTo)]) -> Command {
     let queues = queues.iter().map(|(queue, to)| (QueueId(*queue), *to)).collect();
     Command::ResetOffsets(ResetOffsets { group: group(), topic: topic(), queues })
 }
 
-pub(crate) fn renew(client: &str, queue: u32, invisible_ms: u64) -> Command {
+pub fn renew(client: &str, queue: u32, invisible_ms: u64) -> Command {
     let group = group();
     let topic = topic();
     let client = client.parse().unwrap();
@@ -136,7 +142,7 @@ pub(crate) fn renew(client: &str, queue: u32, invisible_ms: u64) -> Command {
 
 impl Script {
     /// An empty broker group at time 0.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self::over(Arc::new(Memory::new()))
     }
 
@@ -148,42 +154,42 @@ impl Script {
     }
 
     /// A broker group with the default topic.
-    pub(crate) fn with_queues(queues: u32) -> Self {
+    pub fn with_queues(queues: u32) -> Self {
         let mut script = Self::new();
         script.execute(put_topic("orders", config(queues, 1)));
         script
     }
 
     /// A broker group whose topic has one queue of `count` messages.
-    pub(crate) fn with_messages(count: usize) -> Self {
+    pub fn with_messages(count: usize) -> Self {
         let mut script = Self::with_queues(1);
         script.appends(0, &vec![message("hello"); count]);
         script
     }
 
     /// The same broker group after a planned restart.
-    pub(crate) fn restarted(mut self) -> Self {
+    pub fn restarted(mut self) -> Self {
         self.state.flush().unwrap();
         Self::over(Arc::new(self.kv.crashed()))
     }
 
     /// Sets log time.
-    pub(crate) fn at(&mut self, now: u64) -> &mut Self {
+    pub fn at(&mut self, now: u64) -> &mut Self {
         self.now = now;
         self
     }
 
-    pub(crate) fn now(&self) -> Timestamp {
+    pub fn now(&self) -> Timestamp {
         Timestamp(self.now)
     }
 
     /// Applies one command in an entry of its own; the entry's commands start at 1000 * index.
-    pub(crate) fn execute(&mut self, command: Command) -> Outcome {
+    pub fn execute(&mut self, command: Command) -> Outcome {
         self.execute_all(vec![command]).remove(0)
     }
 
     /// Applies several commands in one entry.
-    pub(crate) fn execute_all(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
+    pub fn execute_all(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
         self.applies(commands.into_iter().map(|command| command.encode()))
     }
 
@@ -205,23 +211,23 @@ impl Script {
         applied.outcomes.remove(0)
     }
 
-    pub(crate) fn appends(&mut self, queue: u32, messages: &[NewMessage]) -> Outcome {
+    pub fn appends(&mut self, queue: u32, messages: &[NewMessage]) -> Outcome {
         self.execute(append(queue, messages))
     }
 
-    pub(crate) fn kv(&self) -> Arc<Memory> {
+    pub fn kv(&self) -> Arc<Memory> {
         Arc::clone(&self.kv)
     }
 
     /// Appends delayed messages for the first queue.
-    pub(crate) fn delays(&mut self, messages: &[DelayedMessage]) -> Outcome {
+    pub fn delays(&mut self, messages: &[DelayedMessage]) -> Outcome {
         let topic = topic();
         let queue = QueueId(0);
         let messages = messages.to_vec();
         self.execute(Command::AppendDelayed(AppendDelayed { topic, queue, messages }))
     }
 
-    pub(crate) fn delayed(&mut self, messages: &[DelayedMessage]) -> Vec<ScheduleResult> {
+    pub fn delayed(&mut self, messages: &[DelayedMessage]) -> Vec<ScheduleResult> {
         match self.delays(messages) {
             Outcome::Delayed { messages, .. } => messages,
             other => panic!("{other:?}"),
@@ -229,7 +235,7 @@ impl Script {
     }
 
     /// Fires timers, and returns their due times.
-    pub(crate) fn fires(&mut self, most: u32) -> Vec<u64> {
+    pub fn fires(&mut self, most: u32) -> Vec<u64> {
         match self.execute(Command::Fire(Fire { most })) {
             Outcome::Fired { due, stamp, dropped } => {
                 assert_eq!((stamp, dropped), (self.now(), 0));
@@ -239,7 +245,7 @@ impl Script {
         }
     }
 
-    pub(crate) fn recalls(&mut self, due: u64, number: u64) -> RecallOutcome {
+    pub fn recalls(&mut self, due: u64, number: u64) -> RecallOutcome {
         let timer = TimerId { due: Timestamp(due), number };
         match self.execute(Command::Recall(Recall { topic: topic(), timer })) {
             Outcome::Recalled(outcome) => outcome,
@@ -247,7 +253,7 @@ impl Script {
         }
     }
 
-    pub(crate) fn pops(&mut self, pop: Pop) -> Vec<Granted> {
+    pub fn pops(&mut self, pop: Pop) -> Vec<Granted> {
         match self.execute(Command::Pop(pop)) {
             Outcome::Popped { granted } => granted,
             other => panic!("{other:?}"),
@@ -255,19 +261,19 @@ impl Script {
     }
 
     /// Pops every message in a range of the first queue, as the worker.
-    pub(crate) fn pops_range(&mut self, range: std::ops::Range<u64>) -> Vec<Granted> {
+    pub fn pops_range(&mut self, range: std::ops::Range<u64>) -> Vec<Granted> {
         let fresh: Vec<_> = range.clone().collect();
         self.pops(pop("worker", vec![pick(0, range, &fresh)]))
     }
 
-    pub(crate) fn acks(&mut self, handles: &[Handle]) -> Vec<AckOutcome> {
+    pub fn acks(&mut self, handles: &[Handle]) -> Vec<AckOutcome> {
         match self.execute(ack(handles)) {
             Outcome::Acked(outcomes) => outcomes,
             other => panic!("{other:?}"),
         }
     }
 
-    pub(crate) fn changes_invisible(&mut self, handle: Handle, invisible_ms: u64) -> Outcome {
+    pub fn changes_invisible(&mut self, handle: Handle, invisible_ms: u64) -> Outcome {
         let group = group();
         let topic = topic();
         self.execute(Command::ChangeInvisible(ChangeInvisible {
@@ -278,14 +284,14 @@ impl Script {
         }))
     }
 
-    pub(crate) fn releases(&mut self, client: &str, after_ms: u64) -> Outcome {
+    pub fn releases(&mut self, client: &str, after_ms: u64) -> Outcome {
         let client = client.parse().unwrap();
         let group = group();
         self.execute(Command::Release(Release { client, group, after_ms }))
     }
 
     /// Stores a half message as the worker, and returns its transaction number.
-    pub(crate) fn appends_half(&mut self, message: NewMessage) -> u64 {
+    pub fn appends_half(&mut self, message: NewMessage) -> u64 {
         match self.execute(Command::AppendHalf(half(message))) {
             Outcome::HalfAppended { transaction, repeated: false, .. } => transaction,
             other => panic!("{other:?}"),
@@ -293,13 +299,13 @@ impl Script {
     }
 
     /// Ends a transaction as its producer.
-    pub(crate) fn ends(&mut self, transaction: u64, verdict: Verdict) -> Outcome {
+    pub fn ends(&mut self, transaction: u64, verdict: Verdict) -> Outcome {
         let by = Resolver::Producer;
         self.execute(Command::EndTransaction(EndTransaction { transaction, verdict, by }))
     }
 
     /// Records a check of one transaction. The next one is due 30 s later.
-    pub(crate) fn checks(&mut self, transaction: u64, checks: u32) -> u32 {
+    pub fn checks(&mut self, transaction: u64, checks: u32) -> u32 {
         let orphans = vec![Orphan { transaction, checks }];
         let check = CheckTransactions { next_ms: 30_000, orphans };
         match self.execute(Command::CheckTransactions(check)) {
@@ -309,20 +315,20 @@ impl Script {
     }
 
     /// Offsets that are due for another delivery now.
-    pub(crate) fn due(&self) -> Vec<u64> {
+    pub fn due(&self) -> Vec<u64> {
         let due = self.state.due(&group(), &topic(), None, self.now(), usize::MAX);
         due.iter().map(|due| due.offset.0).collect()
     }
 
     /// Next and committed offset of the group in the first queue, and deliveries in flight.
-    pub(crate) fn progress(&self) -> (u64, u64, u32) {
+    pub fn progress(&self) -> (u64, u64, u32) {
         let progress = self.state.progress(&group(), &topic(), QueueId(0)).unwrap();
         (progress.next.0, progress.committed.0, progress.in_flight)
     }
 }
 
 /// The worker's half message for the first queue, first checked after 6 s.
-pub(crate) fn half(message: NewMessage) -> AppendHalf {
+pub fn half(message: NewMessage) -> AppendHalf {
     AppendHalf {
         topic: topic(),
         queue: QueueId(0),
@@ -332,6 +338,6 @@ pub(crate) fn half(message: NewMessage) -> AppendHalf {
     }
 }
 
-pub(crate) fn put_topic(name: &str, config: TopicConfig) -> Command {
+pub fn put_topic(name: &str, config: TopicConfig) -> Command {
     Command::PutTopic(PutTopic { topic: name.parse().unwrap(), config, create_only: false })
 }

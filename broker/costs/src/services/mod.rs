@@ -2,8 +2,7 @@
 //! name. If its declaration says that it lists them all, each of its holds of the state's lock does.
 //!
 //! Two brokers serve the same calls and run their own tasks. Only one of them has the tenants. Their
-//! costs are compared in steps ([`tests::steps`]), as `machine/apply/bystanders_test` does for
-//! commands.
+//! costs are compared in steps ([`tests::steps`]), like those of commands.
 
 mod calls;
 mod metered;
@@ -15,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use tests::steps::Cost;
 
-use crate::machine::apply::bystanders_test::{TENANTS, has_grown};
+use crate::tenant::{TENANTS, has_grown};
 use calls::{Call, RPCS};
 use metered::MeteredBroker;
 
@@ -135,9 +134,8 @@ async fn task_faults(alone: &MeteredBroker, crowded: &MeteredBroker) -> Vec<Stri
     }
 }
 
-#[tokio::test]
-#[cfg_attr(not(count_steps), ignore = "needs the instrumentation of .ci/cargo")]
-async fn no_admin_rpc_or_task_costs_more_beside_other_tenants() {
+/// Describes the admin RPCs and tasks that cost more beside other tenants than they declare.
+pub async fn service_faults() -> Vec<String> {
     // Each task has a runtime of its own.
     gateway::listener::raise_open_file_limit();
     let mut alone = MeteredBroker::start().await;
@@ -162,5 +160,5 @@ async fn no_admin_rpc_or_task_costs_more_beside_other_tenants() {
 
     alone.stop().await;
     crowded.stop().await;
-    assert!(found.is_empty(), "{found:#?}");
+    found
 }

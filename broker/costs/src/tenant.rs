@@ -16,8 +16,19 @@ use crate::machine::{
     Setting, SyncLite, dead_letter_topic,
 };
 
+/// Their deletions fill the table of tombstones.
+pub(crate) const TENANTS: u32 = 2100;
+/// A scan takes at least 30 steps an entry. Lookups in deeper trees add less than this.
+const MAX_EXTRA_STEPS: u64 = 20 * TENANTS as u64;
+
 const QUEUE: QueueId = QueueId(0);
 const DISTANT_FUTURE: u64 = 1 << 42;
+
+/// Whether work scans the data of [`TENANTS`] bystanders, given its steps without and with them.
+pub(crate) fn has_grown(steps_alone: u64, steps_crowded: u64) -> bool {
+    // Work on many messages has a lookup in a deeper tree for each.
+    steps_crowded > steps_alone + steps_alone / 2 + MAX_EXTRA_STEPS
+}
 
 /// The name of a tenant's topic, consumer group, client and user, and the id and key of its messages.
 pub(crate) fn name(number: u32) -> String {

@@ -5,7 +5,7 @@ use proto::admin::{KeyPlacement, TopicKeys};
 use proto::internal::placement::Digests;
 use proto::{QueueId, Timestamp, Topic};
 
-use super::commands::Generator;
+use super::Generator;
 use crate::machine::PutFormerReaders;
 use crate::machine::apply::table::Command;
 use crate::machine::offsets::admissions::ReaderKey;

@@ -3,8 +3,6 @@
 //! Two replicas apply the same random log of every command of the table. Only one of them has the
 //! tenants. Their costs are compared in steps ([`tests::steps`]), not in time.
 
-pub(crate) mod tenant;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -16,9 +14,9 @@ use rand::{SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use tests::steps;
 
-use super::limits_test::commands::Generator;
-use super::script::config;
-use super::table::{Command, level_of, tag_named};
+use crate::machine::apply::generator_test::Generator;
+use crate::machine::apply::script::config;
+use crate::machine::apply::table::{Command, level_of, tag_named};
 use crate::machine::base::level::{LEVEL, RaiseLevel};
 use crate::machine::catalog::{PutQueues, RemoveDrainedTopic};
 use crate::machine::tier::{Object, ObjectId, ObjectRecord};
@@ -26,11 +24,8 @@ use crate::machine::{
     EndHistory, Outcome, PutTopic, QueueCounts, RebuildTopic, RetireTopic, State,
 };
 use crate::store::{Rocks, RocksConfig, TopicId};
+use crate::tenant::{self, TENANTS, has_grown};
 
-/// Their deletions fill the table of tombstones.
-pub(crate) const TENANTS: u32 = 2100;
-/// A scan takes at least 30 steps an entry. Lookups in deeper trees add less than this.
-const MAX_EXTRA_STEPS: u64 = 20 * TENANTS as u64;
 const COMMANDS: usize = 10_000;
 /// Deleted topics and consumer groups are created again after this many commands.
 const SETUP_INTERVAL: usize = 250;
@@ -150,12 +145,6 @@ fn close_and_remove() -> Vec<Vec<Bytes>> {
     [remove, retire].iter().flat_map(|end| [&closed[..], &[end.encode()]].concat()).collect()
 }
 
-/// Whether work scans the data of [`TENANTS`] bystanders, given its steps without and with them.
-pub(crate) fn has_grown(steps_alone: u64, steps_crowded: u64) -> bool {
-    // Work on many messages has a lookup in a deeper tree for each.
-    steps_crowded > steps_alone + steps_alone / 2 + MAX_EXTRA_STEPS
-}
-
 /// The commands of one tag.
 #[derive(Debug, Default)]
 struct Comparison {
@@ -199,9 +188,8 @@ fn compare(alone: &mut Replica, crowded: &mut Replica) -> BTreeMap<u8, Compariso
     by_tag
 }
 
-#[test]
-#[cfg_attr(not(count_steps), ignore = "needs the instrumentation of .ci/cargo")]
-fn no_command_costs_more_beside_other_tenants() {
+/// Describes the commands that cost more beside other tenants.
+pub fn command_faults() -> Vec<String> {
     let mut by_tag = compare(&mut Replica::with_tenants(0), &mut Replica::with_tenants(TENANTS));
     let whole_state = WHOLE_STATE.map(|name| tag_named(name).unwrap());
 
@@ -216,5 +204,5 @@ fn no_command_costs_more_beside_other_tenants() {
             faults.push(format!("tag {tag}: the tenants raise its steps to {grown_to:?}"));
         }
     }
-    assert!(faults.is_empty(), "{faults:#?}");
+    faults
 }

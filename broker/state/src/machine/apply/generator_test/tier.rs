@@ -3,7 +3,7 @@
 use proto::QueueId;
 use proto::admin::OffsetRange;
 
-use super::commands::Generator;
+use super::Generator;
 use crate::machine::PutTopic;
 use crate::machine::apply::script::config;
 use crate::machine::apply::table::Command;

@@ -2,7 +2,7 @@
 
 use proto::v2::FilterExpression;
 
-use super::commands::Generator;
+use super::Generator;
 use crate::machine::apply::table::Command;
 use crate::machine::pop::commands::{OffsetsByQueue, PopInRollout};
 use crate::machine::rollouts::FilterStatus::{Awaited, Departed, Released};

@@ -1,5 +1,10 @@
 //! Generates commands: mostly about things that exist, sometimes with extreme values.
 
+mod placement;
+mod rollouts;
+mod specs;
+mod tier;
+
 use std::{fmt::Debug, str::FromStr};
 
 use bytes::Bytes;
@@ -78,11 +83,11 @@ pub(crate) struct Generator<'a> {
 }
 
 impl Generator<'_> {
-    pub(super) fn one_in(&mut self, count: u32) -> bool {
+    pub(crate) fn one_in(&mut self, count: u32) -> bool {
         self.random.random_ratio(1, count)
     }
 
-    pub(super) fn one_of<T, const N: usize>(&mut self, all: [T; N]) -> T {
+    pub(crate) fn one_of<T, const N: usize>(&mut self, all: [T; N]) -> T {
         self.any(all).unwrap()
     }
 
@@ -96,15 +101,15 @@ impl Generator<'_> {
     }
 
     /// `usual`, or now and then an extreme value.
-    pub(super) fn u64(&mut self, usual: u64) -> u64 {
+    pub(crate) fn u64(&mut self, usual: u64) -> u64 {
         if self.has_extremes && self.one_in(12) { self.one_of(EXTREMES) } else { usual }
     }
 
-    pub(super) fn u32(&mut self, usual: u32) -> u32 {
+    pub(crate) fn u32(&mut self, usual: u32) -> u32 {
         self.u64(usual.into()).try_into().unwrap_or(u32::MAX)
     }
 
-    pub(super) fn below(&mut self, end: u32) -> u32 {
+    pub(crate) fn below(&mut self, end: u32) -> u32 {
         let usual = self.random.random_range(0..end);
         self.u32(usual)
     }
@@ -120,15 +125,15 @@ impl Generator<'_> {
     }
 
     /// Grows along the log.
-    pub(super) fn version(&mut self) -> u64 {
+    pub(crate) fn version(&mut self) -> u64 {
         self.u64(self.state.applied().map_or(0, |id| id.index.0) + 1)
     }
 
-    pub(super) fn topic(&mut self) -> Topic {
+    pub(crate) fn topic(&mut self) -> Topic {
         name(self.one_of(TOPICS))
     }
 
-    pub(super) fn group(&mut self) -> ConsumerGroup {
+    pub(crate) fn group(&mut self) -> ConsumerGroup {
         name(self.one_of(GROUPS))
     }
 
@@ -140,7 +145,7 @@ impl Generator<'_> {
         name(self.one_of(["k", "l", "m", "n"]))
     }
 
-    pub(super) fn queue(&mut self, topic: &Topic) -> QueueId {
+    pub(crate) fn queue(&mut self, topic: &Topic) -> QueueId {
         if self.one_in(20) {
             return self.one_of([
                 QueueId(3),
@@ -153,7 +158,7 @@ impl Generator<'_> {
         self.any(known.flat_map(|topic| topic.queues_from(QueueId(0)))).unwrap_or(QueueId(0))
     }
 
-    pub(super) fn offset(&mut self, topic: &Topic, queue: QueueId) -> QueueOffset {
+    pub(crate) fn offset(&mut self, topic: &Topic, queue: QueueId) -> QueueOffset {
         let held =
             self.state.topic(topic).and_then(|topic| topic.offsets(queue)).unwrap_or_default();
         let usual = self.random.random_range(held.start.0..=held.end.0);
@@ -169,7 +174,7 @@ impl Generator<'_> {
         }
     }
 
-    pub(super) fn topic_config(&mut self, queues: u32) -> TopicConfig {
+    pub(crate) fn topic_config(&mut self, queues: u32) -> TopicConfig {
         TopicConfig {
             queues,
             permission: if self.one_in(12) { Permission::Read } else { Permission::ReadWrite },
@@ -179,7 +184,7 @@ impl Generator<'_> {
         }
     }
 
-    pub(super) fn put_group(&mut self, group: ConsumerGroup) -> PutGroup {
+    pub(crate) fn put_group(&mut self, group: ConsumerGroup) -> PutGroup {
         let fifo = (group.as_str() == "fifo") != self.one_in(6);
         let config = GroupConfig { fifo, max_attempts: self.below(3), ..GroupConfig::default() };
         PutGroup { group, config }
@@ -285,7 +290,7 @@ impl Generator<'_> {
         Command::MoveRetries(MoveRetries { group, from, retries })
     }
 
-    pub(super) fn send(&mut self) -> Command {
+    pub(crate) fn send(&mut self) -> Command {
         let topic = self.topic();
         let queue = self.queue(&topic);
         let message = self.message();
@@ -327,7 +332,7 @@ impl Generator<'_> {
         }
     }
 
-    pub(super) fn pop(&mut self) -> Command {
+    pub(crate) fn pop(&mut self) -> Command {
         let group = self.group();
         let topic = self.topic();
         let client = self.client();

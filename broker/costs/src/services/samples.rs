@@ -11,8 +11,8 @@ use proto::{TransactionId, v2};
 
 use super::calls::Call;
 use super::population::plain_name;
-use crate::machine::apply::bystanders_test::tenant;
 use crate::operations::Broker;
+use crate::tenant;
 
 const BROKER: &str = "broker-a";
 const DAY_MS: u64 = 24 * 3_600_000;

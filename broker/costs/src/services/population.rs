@@ -10,13 +10,13 @@ use proto::admin::{Deduplication, GroupOptions, KeyPlacement, TopicKeys};
 use proto::{classic, session, v2};
 
 use super::metered::TIMEOUT;
-use crate::machine::apply::bystanders_test::tenant;
 use crate::machine::apply::script::{config, message, pick, pop};
 use crate::machine::{
     Append, Command, Count, DedupKey, PlacedSend, Pop, PutGroupOptions, PutTopicSpec, QueueCounts,
     Route, RouteKeys, Sends, Series, writable_hosts,
 };
 use crate::operations::Broker;
+use crate::tenant;
 
 /// The tenants whose commands are proposed together.
 const BATCH: usize = 32;

@@ -4,12 +4,6 @@
 //! No log may panic or pass a limit, and a replica that batches, restarts and crashes must return
 //! the same outcomes and digests as one that does not. `STATE_LOGS=100000` runs more logs.
 
-pub(super) mod commands;
-mod placement;
-mod rollouts;
-mod specs;
-mod tier;
-
 use std::{collections::BTreeSet, panic::catch_unwind, sync::Arc};
 
 use commitlog::position::{LogId, LogOffset};
@@ -17,6 +11,7 @@ use proto::{QueueId, QueueOffset};
 use raft::{Entry, Payload};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
+use super::generator_test::Generator;
 use super::table::{Command, level_of};
 use crate::machine::base::level::LEVEL;
 use crate::machine::base::limits::Limits;
@@ -25,8 +20,6 @@ use crate::machine::locks;
 use crate::machine::state::State;
 use crate::store::Kv;
 use crate::store::memory::Memory;
-
-use self::commands::Generator;
 
 const LOGS: u64 = 100;
 const ENTRIES: u64 = 200;

@@ -6,7 +6,7 @@ use proto::Timestamp;
 use proto::admin::GroupOptions;
 use proto::lite::{GroupAttributes, TopicAttributes};
 
-use super::commands::Generator;
+use super::Generator;
 use crate::machine::apply::table::Command;
 use crate::machine::dead_letters::ResendMessage;
 use crate::machine::{
