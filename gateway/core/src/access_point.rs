@@ -11,7 +11,7 @@ use crate::{
     Config, Directory, Hops, Local, Security,
     auth::Authorizer,
     capacity::Capacity,
-    clients::{registry::Registry, session::OpenSessions, verifications::Verifications},
+    clients::{open_sessions::OpenSessions, registry::Registry, verifications::Verifications},
     forward::{channels::Channels, delivery_reports::DeliveryReports, forwarder::Forwarder},
     listener::diversion::Diversion,
     routing::{

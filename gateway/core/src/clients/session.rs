@@ -4,15 +4,10 @@
 //! A new leader or a broken stream starts a new session, which sends a full snapshot. After that
 //! only changes are sent.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, Weak},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use proto::{
     BrokerName, ConsumerGroup, hop,
-    internal::Unpoisoned,
     limits::GRPC_BYTES,
     session::{
         Alive, Answered, Down, GroupSettings, Hello, Receipt, Up, down,
@@ -63,26 +58,6 @@ const UP_MAX: usize = 64;
 
 /// Interval between scans for timed-out clients.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The broker groups with whose leaders a session is open.
-#[derive(Default)]
-pub(crate) struct OpenSessions(Mutex<HashMap<BrokerName, Weak<()>>>);
-
-impl OpenSessions {
-    /// The session counts as open until the result is dropped.
-    fn add(&self, group: &BrokerName) -> Arc<()> {
-        let open = Arc::new(());
-        let mut sessions = self.0.lock().unpoisoned();
-        sessions.retain(|_, session| session.strong_count() > 0);
-        sessions.insert(group.clone(), Arc::downgrade(&open));
-        open
-    }
-
-    pub(crate) fn contains(&self, group: &BrokerName) -> bool {
-        let sessions = self.0.lock().unpoisoned();
-        sessions.get(group).is_some_and(|session| session.strong_count() > 0)
-    }
-}
 
 /// Expires timed-out clients. Runs until dropped.
 pub(crate) async fn expire(inner: Arc<State>) {

@@ -14,8 +14,8 @@ use proto::internal::ErrorChain;
 use proto::{
     ClientId, ConsumerGroup, Filter, Topic,
     v2::{
-        ClientType, Language, MessageType, Settings, TelemetryCommand, Ua, VerifyMessageCommand,
-        VerifyMessageResult, settings::PubSub, telemetry_command::Command,
+        self, ClientType, Language, MessageType, Settings, TelemetryCommand, Ua,
+        VerifyMessageCommand, VerifyMessageResult, settings::PubSub, telemetry_command::Command,
     },
 };
 use tokio::sync::mpsc;
@@ -30,7 +30,6 @@ use crate::{
     clients::{
         settings,
         table::{Identity, Outbound},
-        verifications,
     },
     namespace::Namespace,
     status::{self, Refusal},
@@ -121,7 +120,7 @@ async fn exchange(
             Some(
                 Command::VerifyMessageResult(VerifyMessageResult { nonce })
                 | Command::VerifyMessageCommand(VerifyMessageCommand { nonce, .. }),
-            ) => verifications::report(inner, id, nonce, &command.status.unwrap_or_default()),
+            ) => report_verification(inner, id, nonce, &command.status.unwrap_or_default()),
             Some(other) => debug!(client_id = %id, command = ?other, "client response ignored"),
             None => debug!(client_id = %id, "empty command"),
         }
@@ -162,6 +161,14 @@ async fn handle_settings(
         .register(id, identity)
         .map_err(|full| Status::resource_exhausted(too_many(full.max).to_string()))?;
     Ok(settings_command(merged))
+}
+
+/// Reports a client's response to a `VerifyMessageCommand` in the background.
+fn report_verification(inner: &Arc<State>, id: &ClientId, nonce: String, status: &v2::Status) {
+    let Some(report) = inner.verifications.take_report(id, nonce, status) else { return };
+
+    let inner = Arc::clone(inner);
+    tokio::spawn(async move { report.send(&inner.forwarder).await });
 }
 
 /// Wraps settings in a command.

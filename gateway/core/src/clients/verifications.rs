@@ -4,7 +4,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
@@ -20,8 +20,11 @@ use tracing::debug;
 
 use crate::{
     Caller, HOLD,
-    access_point::State,
-    forward::{forwarder::ForwardContext, operation::classic::Classic, retry::Retry},
+    forward::{
+        forwarder::{ForwardContext, Forwarder},
+        operation::classic::Classic,
+        retry::Retry,
+    },
     status::verification,
 };
 
@@ -48,23 +51,35 @@ impl Verifications {
         let pending = Pending { group: group.clone(), sent: Instant::now() };
         all.insert((client_id.to_owned(), nonce.to_owned()), pending);
     }
+
+    /// The report of a client's response. `None` if no leader has asked this client for it.
+    pub(super) fn take_report(
+        &self,
+        client_id: &ClientId,
+        nonce: String,
+        status: &v2::Status,
+    ) -> Option<Report> {
+        let id = nonce.parse().ok()?;
+        let key = (client_id.to_string(), nonce);
+        let Pending { group, sent } = self.0.lock().unpoisoned().remove(&key)?;
+
+        let response = Some(verification::response(status, sent.elapsed()));
+        Some(Report { group, relayed: Relayed { id, response } })
+    }
 }
 
-/// Reports the response in the background. One that no leader has asked this client for is dropped.
-pub(super) fn report(state: &Arc<State>, client_id: &ClientId, nonce: String, status: &v2::Status) {
-    let Ok(id) = nonce.parse() else { return };
-    let key = (client_id.to_string(), nonce);
-    let Some(Pending { group, sent }) = state.verifications.0.lock().unpoisoned().remove(&key)
-    else {
-        return;
-    };
+/// A client's response, on its way to the leader of `group`.
+pub(super) struct Report {
+    group: BrokerName,
+    relayed: Relayed,
+}
 
-    let relayed = Relayed { id, response: Some(verification::response(status, sent.elapsed())) };
-    let mut request = ReaderRequest::default();
-    request.request = Some(Request { operation: Some(Operation::Relayed(relayed)) });
+impl Report {
+    pub(super) async fn send(self, forwarder: &Forwarder) {
+        let Self { group, relayed } = self;
+        let mut request = ReaderRequest::default();
+        request.request = Some(Request { operation: Some(Operation::Relayed(relayed)) });
 
-    let state = Arc::clone(state);
-    tokio::spawn(async move {
         let context = ForwardContext {
             caller: &Caller::this_node(Instant::now() + REPORT_TIMEOUT),
             metadata: &MetadataMap::new(),
@@ -73,8 +88,8 @@ pub(super) fn report(state: &Arc<State>, client_id: &ClientId, nonce: String, st
             hold: HOLD,
             can_reroute: false,
         };
-        if let Err(error) = state.forwarder.call::<Classic<false>>(&context, request).await {
+        if let Err(error) = forwarder.call::<Classic<false>>(&context, request).await {
             debug!(%group, error = %error, "failed to report the result of a direct consumption");
         }
-    });
+    }
 }
