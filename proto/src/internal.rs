@@ -3,8 +3,10 @@
 pub use crate::error_chain::ErrorChain;
 pub use crate::files::replace_file;
 pub use crate::legacy::raft_metadata;
+pub use crate::legacy::refusal::Cause;
 pub use crate::locks::Unpoisoned;
 pub use crate::remoting::wide_ticket::{WideTicket, topic_id_in};
+pub use crate::token_bucket::{Overflow, TokenBucket};
 
 /// The identity of this build.
 pub mod build_info {

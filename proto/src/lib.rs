@@ -49,6 +49,7 @@ mod send_message;
 mod spec;
 mod standby;
 pub mod text;
+mod token_bucket;
 pub mod topic_attributes;
 mod trace;
 pub mod transaction_id;

@@ -9,18 +9,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::internal::Unpoisoned;
+use proto::internal::{TokenBucket, Unpoisoned};
 
 /// Failures in a row before an address has to wait.
-const BURST: u32 = 10;
+const BURST: u64 = 10;
 /// One failure is forgotten in this time.
 const INTERVAL: Duration = Duration::from_secs(6);
 /// Maximum addresses remembered. The one with the fewest failures is dropped first.
 const ADDRESSES: usize = 4096;
 
-/// For each address, the time at which all its failures are forgotten.
+/// Each failure takes a token of its address.
 #[derive(Default)]
-pub(super) struct Throttle(Mutex<HashMap<IpAddr, Instant>>);
+pub(super) struct Throttle(Mutex<HashMap<IpAddr, TokenBucket>>);
 
 impl Throttle {
     /// Runs `login`, or returns how long the address has to wait. A success clears no failure:
@@ -34,19 +34,25 @@ impl Throttle {
         let client = client_of(address);
         // Held during the login, so that concurrent attempts cannot exceed the burst.
         let mut clients = self.0.lock().unpoisoned();
-        let backlog = clients.get(&client).map_or(Duration::ZERO, |at| at.duration_since(now));
-        let wait = backlog.saturating_sub(INTERVAL * (BURST - 1));
-        if !wait.is_zero() {
-            return Err(wait);
+        let known = clients.get(&client).copied();
+        let mut bucket = known.unwrap_or_else(|| TokenBucket::new(1, INTERVAL, BURST, now));
+
+        bucket.refill(now);
+        if !bucket.holds(1) {
+            return Err(bucket.time_until(1));
         }
+
         let outcome = login();
         if outcome.is_err() {
-            clients.insert(client, now + backlog + INTERVAL);
-            if clients.len() > ADDRESSES {
-                let others = clients.iter().filter(|(other, _)| **other != client);
-                let (&least, _) = others.min_by_key(|(_, at)| **at).expect("it is full");
-                clients.remove(&least);
-            }
+            bucket.take(1);
+            clients.insert(client, bucket);
+        }
+
+        if clients.len() > ADDRESSES {
+            let others = clients.iter().filter(|(other, _)| **other != client);
+            let (&least, _) =
+                others.min_by_key(|(_, bucket)| bucket.full_at()).expect("it is full");
+            clients.remove(&least);
         }
         Ok(outcome)
     }

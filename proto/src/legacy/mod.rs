@@ -6,5 +6,6 @@
 pub(crate) mod carried_commit;
 pub(crate) mod delivery_report;
 pub mod raft_metadata;
+pub(crate) mod refusal;
 pub mod scope;
 pub(crate) mod search;

@@ -13,10 +13,10 @@ use std::time::Instant;
 use bytes::Bytes;
 use commitlog::position::{LogId, LogIndex};
 use commitlog::{Extent, GroupId};
+use proto::internal::TokenBucket;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant as Tick, sleep_until};
 
-use crate::snapshot::rate_limiter::RateLimiter;
 use crate::snapshot::send::PinnedFiles;
 use crate::{ReadError, snapshot};
 
@@ -64,7 +64,7 @@ pub struct BackupContents {
 pub struct Backup {
     contents: BackupContents,
     files: Arc<PinnedFiles>,
-    limiter: Mutex<RateLimiter>,
+    limiter: Mutex<TokenBucket>,
     _guard: OwnedMutexGuard<()>,
 }
 
@@ -90,7 +90,7 @@ impl Backup {
             segment_size,
             segments: files.segments().to_vec(),
         };
-        let limiter = Mutex::new(RateLimiter::new(rate, Tick::now()));
+        let limiter = Mutex::new(TokenBucket::without_burst(rate, Tick::now()));
         Backup { contents, files: Arc::new(files), limiter, _guard: guard }
     }
 
@@ -119,7 +119,7 @@ impl Backup {
     pub async fn read(&self, file: usize, at: u64, len: u64) -> Result<Bytes, BackupError> {
         let number = u32::try_from(file).map_err(|_large| BackupError::NoSuchFile(file))?;
         let data = self.files.read(number, at, len).await?;
-        let send_at = self.limiter.lock().await.reserve(data.len(), Tick::now());
+        let send_at = self.limiter.lock().await.reserve(data.len() as u64, Tick::now());
         sleep_until(send_at).await;
         Ok(data)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use commitlog::position::{LogIndex, LogOffset};
 use commitlog::{CommitLog, Extent, RepairCopy, VerifiedCopy};
 use futures::Stream;
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, TokenBucket};
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::fetch_response::Step;
 use tokio::sync::mpsc;
@@ -18,7 +18,6 @@ use crate::blocking::run_blocking_log;
 use crate::network::auth::Method;
 use crate::network::convert;
 use crate::network::links::Link;
-use crate::snapshot::rate_limiter::RateLimiter;
 
 /// Bytes per message.
 const CHUNK: u64 = 1 << 20;
@@ -107,7 +106,7 @@ pub(crate) async fn serve(
         // Pinned until the segment has been read.
         let _pinned = pinned;
         let segment = convert::segment(&found);
-        let mut limiter = RateLimiter::new(rate, Instant::now());
+        let mut limiter = TokenBucket::without_burst(rate, Instant::now());
         let first = rpc::FetchResponse { step: Some(Step::Segment(segment)) };
         let mut gone = sender.send(Ok(first)).await.is_err();
         let mut at = 0;
@@ -116,7 +115,7 @@ pub(crate) async fn serve(
             let reader = log.reader();
             let message = match run_blocking_log(move || reader.raw(base, at, len)).await {
                 Ok(data) => {
-                    sleep_until(limiter.reserve(data.len(), Instant::now())).await;
+                    sleep_until(limiter.reserve(data.len() as u64, Instant::now())).await;
                     let crc = crc32fast::hash(&data);
                     let chunk = rpc::SnapshotChunk { file: 0, at, data, crc };
                     Ok(rpc::FetchResponse { step: Some(Step::Chunk(chunk)) })

@@ -7,7 +7,7 @@ use std::time::Duration;
 use commitlog::CommitLog;
 use commitlog::position::LogOffset;
 use futures::FutureExt as _;
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, TokenBucket};
 use tokio::time::{Instant, sleep_until};
 
 use super::{Repairer, corrupt_segment};
@@ -15,7 +15,6 @@ use crate::blocking::{run_blocking, run_blocking_log};
 use crate::consensus::machine::{Machine, RaftNode};
 use crate::replica::fatal::FatalError;
 use crate::replica::stats::MaintenanceCounters;
-use crate::snapshot::rate_limiter::RateLimiter;
 use crate::snapshot::store::SnapshotStore;
 use crate::state_machine::Scrub;
 use crate::{ApplyError, Error};
@@ -42,7 +41,7 @@ impl Scrubber {
         }
         loop {
             let started = Instant::now();
-            let mut limiter = RateLimiter::new(self.rate, started);
+            let mut limiter = TokenBucket::without_burst(self.rate, started);
             for base in self.log.reader().sealed() {
                 self.segment(base, &mut limiter).await;
             }
@@ -54,15 +53,14 @@ impl Scrubber {
         }
     }
 
-    async fn read(&self, bytes: u64, limiter: &mut RateLimiter) {
+    async fn read(&self, bytes: u64, limiter: &mut TokenBucket) {
         self.stats.scrubbed(bytes);
-        let bytes = usize::try_from(bytes).expect("a piece fits memory");
         // Pauses before the next chunk, rather than before this one.
         limiter.reserve(bytes, Instant::now());
         sleep_until(limiter.reserve(0, Instant::now())).await;
     }
 
-    async fn segment(&self, base: LogOffset, limiter: &mut RateLimiter) {
+    async fn segment(&self, base: LogOffset, limiter: &mut TokenBucket) {
         let reader = self.log.reader();
         let mut scrub = match run_blocking_log(move || reader.scrub(base)).await {
             Ok(scrub) => scrub,
@@ -91,7 +89,7 @@ impl Scrubber {
         let _ = self.repairer.repair(base).await;
     }
 
-    async fn state(&self, limiter: &mut RateLimiter) {
+    async fn state(&self, limiter: &mut TokenBucket) {
         let scrub = self.raft.with_state_machine(|machine: &mut Machine| {
             let scrub = machine.scrub();
             async move { scrub }.boxed()
@@ -117,7 +115,7 @@ impl Scrubber {
     }
 
     /// Marks a corrupt snapshot, which [`crate::log::purge`] then rebuilds.
-    async fn snapshot(&self, limiter: &mut RateLimiter) {
+    async fn snapshot(&self, limiter: &mut TokenBucket) {
         let Some(stored) = self.store.current() else { return };
         for file in 0..stored.manifest.files.len() {
             let len = stored.manifest.files[file].len;

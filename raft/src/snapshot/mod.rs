@@ -15,7 +15,6 @@ pub(crate) mod files;
 pub(crate) mod install;
 pub(crate) mod manifest;
 pub(crate) mod progress;
-pub(crate) mod rate_limiter;
 pub(crate) mod receive;
 pub(crate) mod send;
 pub(crate) mod staging;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use commitlog::position::LogId;
 use commitlog::{CommitLog, Extent, Pin};
-use proto::internal::ErrorChain;
+use proto::internal::{ErrorChain, TokenBucket};
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::snapshot_request::Step;
 use proto::raft_rpc::snapshot_response::Step as ResponseStep;
@@ -20,7 +20,6 @@ use tonic::{Code, Status, Streaming};
 
 use super::manifest::Manifest;
 use super::progress::TransferGuard;
-use super::rate_limiter::RateLimiter;
 use super::store::StoredSnapshot;
 use super::{Error, failed};
 use crate::NodeId;
@@ -194,14 +193,14 @@ impl Source {
         let total: u64 = plan.iter().map(|(_, _, left)| left).sum();
         self.stats.snapshot_spared(pinned.total() - total);
         let mut progress = Progress::start(&self.stats, self.peer, pinned.total(), total);
-        let mut limiter = RateLimiter::new(self.rate, Instant::now());
+        let mut limiter = TokenBucket::without_burst(self.rate, Instant::now());
         let chunk = (self.rate / MIN_MESSAGES_PER_SECOND).clamp(*CHUNK.start(), *CHUNK.end());
         for (file, from, left) in plan {
             let mut at = from;
             while at < from + left {
                 let len = chunk.min(from + left - at);
                 let data = pinned.read(file, at, len).await?;
-                sleep_until(limiter.reserve(data.len(), Instant::now())).await;
+                sleep_until(limiter.reserve(data.len() as u64, Instant::now())).await;
                 let crc = crc32fast::hash(&data);
                 progress.sent(data.len() as u64);
                 self.stats.snapshot_bytes(data.len() as u64);

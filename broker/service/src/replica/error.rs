@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::admin::Pending;
+use proto::internal::Cause;
 use proto::{
     BrokerName, InvalidFilter, InvalidMessage, InvalidName, InvalidRecallHandle,
     InvalidReceiptHandle, InvalidTransactionId, Topic,
@@ -68,7 +69,7 @@ pub enum Error {
     #[error("client id cannot be empty")]
     NoClientId,
     /// The topic does not exist.
-    #[error("topic {0} does not exist{hint}", hint = .0.namespace_hint())]
+    #[error("{}{}", Cause::TopicNotFound(.0), .0.namespace_hint())]
     TopicNotFound(Topic),
     /// The topic does not permit sending.
     #[error("no writable queue: topic {0} does not permit sending")]
@@ -207,10 +208,10 @@ pub enum Error {
     BroadcastDisabled(proto::ConsumerGroup),
     #[error("queue {} of the static topic {} is on another broker", .0.id, .0.topic)]
     LogicalQueueElsewhere(proto::Queue),
-    #[error("tiered storage: {0}")]
+    #[error("{cause} {0}", cause = Cause::TieredStorage)]
     Tier(#[from] TierError),
     /// The read needs the block of this offloaded message; see `View::fetching`.
-    #[error("tiered storage: offset {} of queue {} is not fetched yet", .0.2, .0.1)]
+    #[error("{} offset {} of queue {} is not fetched yet", Cause::TieredStorage, .0.2, .0.1)]
     NotCached(EntryKey),
     #[error(transparent)]
     Placement(#[from] PlacementError),

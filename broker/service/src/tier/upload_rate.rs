@@ -3,8 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use proto::internal::TokenBucket;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep};
 
 /// A changed rate applies to a waiting upload within this time.
 const MAX_SLEEP: Duration = Duration::from_millis(500);
@@ -13,8 +14,8 @@ const MAX_SLEEP: Duration = Duration::from_millis(500);
 pub(crate) struct UploadRate {
     /// Bytes per second; 0 is unlimited.
     limit: AtomicU64,
-    /// When the last upload began, and its size. Uploads take this lock in turn.
-    last: Mutex<Option<(Instant, u32)>>,
+    /// Has the debt of the last upload. Uploads take this lock in turn.
+    bucket: Mutex<Option<TokenBucket>>,
 }
 
 impl UploadRate {
@@ -24,17 +25,21 @@ impl UploadRate {
 
     /// Waits until the previous upload has had its share of time.
     pub(crate) async fn admit(&self, bytes: u32) {
-        let mut last = self.last.lock().await;
-        while let Some((began, size)) = *last
+        let mut last = self.bucket.lock().await;
+        while let Some(bucket) = &mut *last
             && let limit @ 1.. = self.limit.load(Ordering::Relaxed)
         {
-            let end = began + Duration::from_micros(u64::from(size) * 1_000_000 / limit);
-            if end <= Instant::now() {
+            bucket.set_rate(limit);
+            bucket.refill(Instant::now());
+            if bucket.holds(0) {
                 break;
             }
-            sleep_until(end.min(Instant::now() + MAX_SLEEP)).await;
+            sleep(bucket.time_until(0).min(MAX_SLEEP)).await;
         }
-        *last = Some((Instant::now(), bytes));
+
+        let mut bucket = TokenBucket::without_burst(0, Instant::now());
+        bucket.take(bytes.into());
+        *last = Some(bucket);
     }
 }
 

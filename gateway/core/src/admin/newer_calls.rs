@@ -2,6 +2,7 @@
 
 use std::marker::PhantomData;
 
+use proto::internal::Cause;
 use proto::{BrokerName, admin::Error};
 use tonic::{Code, Request, Status, transport::Channel};
 
@@ -15,7 +16,9 @@ use crate::{
     forward::{channels::Lane, operation::Operation, retry::Failure},
 };
 
-const TOO_OLD: &str = "its leader runs an earlier release without this feature";
+fn too_old() -> String {
+    format!("its leader {} without this feature", Cause::EarlierRelease)
+}
 
 impl Fanout {
     /// Reads from the leader of one broker group. The response is empty if it lacks the call.
@@ -54,7 +57,7 @@ impl Fanout {
         request: O::Request,
     ) -> Result<O::Response, Error> {
         let response = self.call::<IfKnown<O>>(caller, group, request).await?;
-        response.ok_or_else(|| rejected(format!("{group}: {TOO_OLD}")))
+        response.ok_or_else(|| rejected(format!("{group}: {}", too_old())))
     }
 
     /// Like [`Self::call_each`]. A leader that lacks the call rejects it.
@@ -64,10 +67,10 @@ impl Fanout {
         groups: Vec<BrokerName>,
         request: O::Request,
     ) -> Vec<(BrokerName, Result<O::Response, Error>)> {
-        let too_old = || rejected(TOO_OLD.into());
+        let refusal = || rejected(too_old());
         let responses = self.call_each::<IfKnown<O>>(caller, groups, request).await.into_iter();
         responses
-            .map(|(name, result)| (name, result.and_then(|response| response.ok_or_else(too_old))))
+            .map(|(name, result)| (name, result.and_then(|response| response.ok_or_else(refusal))))
             .collect()
     }
 }

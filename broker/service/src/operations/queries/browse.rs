@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use gateway_core::{remoting::gunzip, run_blocking};
 use proto::admin::MessageCursor;
+use proto::internal::Cause;
 use proto::v2::{self, Encoding};
 use proto::{Filter, QueueId, QueueOffset, TagFilter, Timestamp, Topic};
 use tokio::{sync::Semaphore, time::timeout_at};
@@ -203,10 +204,9 @@ impl QueryOps {
                 None => topic.queues_from(QueueId(0)).filter(exists).take(MAX_QUEUES + 1).collect(),
             }
         });
-        let why = "is required for a topic with more than 4,096 queues or lite topics";
         (queues.len() <= MAX_QUEUES)
             .then_some(queues)
-            .ok_or(Error::BadSetting { field: "queue", why })
+            .ok_or(Error::BadSetting { field: "queue", why: Cause::QUEUE_IS_REQUIRED })
     }
 
     fn range_to_browse(

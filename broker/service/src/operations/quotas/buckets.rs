@@ -11,7 +11,8 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use proto::{ClientId, ConsumerGroup, internal::Unpoisoned};
+use proto::internal::{TokenBucket, Unpoisoned};
+use proto::{ClientId, ConsumerGroup};
 
 use crate::machine::{Quota, QuotaTarget};
 
@@ -19,7 +20,6 @@ use crate::machine::{Quota, QuotaTarget};
 const BUCKETS: usize = 100_000;
 /// Caps a bucket's debt at this much refill time.
 const MAX_DEBT: Duration = Duration::from_secs(3600);
-const NANOS: i128 = 1_000_000_000;
 
 /// The token buckets of all quota targets.
 #[derive(Debug, Default)]
@@ -78,7 +78,7 @@ impl Buckets {
         self.with(quotas, now, |pairs, quotas| {
             for (of, _) in quotas {
                 let pair = &pairs[of];
-                if pair.messages.import_debt > 0 || pair.bytes.import_debt > 0 {
+                if !pair.messages.imports.holds(0) || !pair.bytes.imports.holds(0) {
                     return Err(of.clone());
                 }
             }
@@ -130,48 +130,41 @@ fn charge(pairs: &mut HashMap<QuotaTarget, Pair>, quotas: &[(QuotaTarget, Quota)
 /// Holds up to one second of tokens. A rate of 0 is unlimited.
 #[derive(Debug)]
 struct Bucket {
-    rate: u64,
-    /// In billionths of a token. Negative means debt.
-    level: i128,
-    /// In the same unit, and never negative.
-    import_debt: i128,
-    filled: Instant,
+    tokens: TokenBucket,
+    /// The debt of the last import. Only the overflow of `tokens` refills it.
+    imports: TokenBucket,
 }
 
 impl Bucket {
     fn full(rate: u64, now: Instant) -> Self {
-        Self { rate, level: i128::from(rate) * NANOS, import_debt: 0, filled: now }
+        Self {
+            tokens: TokenBucket::per_second(rate, now),
+            imports: TokenBucket::without_burst(rate, now),
+        }
     }
 
     fn fill(&mut self, rate: u64, now: Instant) {
-        if rate != self.rate {
+        if rate != self.tokens.rate() {
             *self = Self::full(rate, now);
             return;
         }
-        let passed = now.saturating_duration_since(self.filled).min(MAX_DEBT);
-        let more = i128::from(rate) * i128::try_from(passed.as_nanos()).expect("an hour at most");
-        let overflow = (self.level + more - i128::from(rate) * NANOS).max(0);
 
-        self.level += more - overflow;
-        self.import_debt = (self.import_debt - overflow).max(0);
-        self.filled = now.max(self.filled);
+        let overflow = self.tokens.refill(now);
+        self.imports.add_overflow(overflow);
     }
 
     fn drain(&mut self, amount: u64) {
-        self.level = (self.level - i128::from(amount) * NANOS).max(-self.max_debt());
+        self.tokens.take(amount);
+        self.tokens.limit_debt(MAX_DEBT);
     }
 
     fn charge_import(&mut self, amount: u64) {
-        self.import_debt = (i128::from(amount) * NANOS).min(self.max_debt());
-    }
-
-    /// 0 without a limit.
-    fn max_debt(&self) -> i128 {
-        i128::from(self.rate) * NANOS * i128::from(MAX_DEBT.as_secs())
+        self.imports.take(amount);
+        self.imports.limit_debt(MAX_DEBT);
     }
 
     fn is_in_debt(&self) -> bool {
-        self.rate > 0 && self.level <= 0
+        self.tokens.rate() > 0 && self.tokens.is_empty()
     }
 }
 

@@ -5,9 +5,9 @@
 //! a query to its entry, or for the line that RocketMQ's tools show. Those lines have a budget.
 
 use std::ops::Range;
-use std::time::Instant;
 
 use proto::admin::{TraceEvent, TraceRecord};
+use proto::internal::TokenBucket;
 use proto::internal::trace::{self, Summary};
 use proto::name::owning_group;
 use proto::queues::is_internal;
@@ -20,34 +20,15 @@ use crate::machine::base::trace::{Event, Kind, SentMessage, Subject};
 use crate::replica::trace_buffer::GapCause;
 
 /// Messages that are read in a second for RocketMQ's lines.
-const READS_PER_SECOND: f64 = 1_000.0;
+pub(super) const READS_PER_SECOND: u64 = 1_000;
 /// A message counts once more for each this many bytes.
 const BYTES_PER_READ: u32 = 8 << 10;
 /// The most retries or dead letters that are read for one event, such as a reset.
 const MAX_READS_PER_EVENT: u64 = 4096;
 
-/// A token bucket for [`READS_PER_SECOND`].
-#[derive(Debug, Clone, Copy)]
-pub(super) struct ReadBudget {
-    left: f64,
-    refilled: Instant,
-}
-
-impl ReadBudget {
-    pub(super) fn full(now: Instant) -> Self {
-        Self { left: READS_PER_SECOND, refilled: now }
-    }
-
-    pub(super) fn refill(&mut self, now: Instant) {
-        let earned = now.duration_since(self.refilled).as_secs_f64() * READS_PER_SECOND;
-        self.left = READS_PER_SECOND.min(self.left + earned);
-        self.refilled = now;
-    }
-}
-
 impl TraceOps {
     /// Adds the records of an event, or a gap. It may block.
-    pub(super) fn add_records(&self, event: &Event, budget: &mut ReadBudget, packer: &mut Packer) {
+    pub(super) fn add_records(&self, event: &Event, budget: &mut TokenBucket, packer: &mut Packer) {
         let added = match &event.subject {
             Subject::Entries { queue, offsets } => {
                 let queue = Queue { topic: event.topic.clone(), id: *queue };
@@ -79,13 +60,13 @@ impl TraceOps {
         event: &Event,
         queue: &Queue,
         offsets: &[Range<QueueOffset>],
-        budget: &mut ReadBudget,
+        budget: &mut TokenBucket,
         packer: &mut Packer,
     ) -> Result<(), GapCause> {
         let count: u64 = offsets.iter().map(|range| range.end.0 - range.start.0).sum();
         let needs_ids =
             is_internal(&queue.topic) || matches!(event.kind, Kind::Enqueued | Kind::Resent);
-        let wants_ids = trace::is_consume_step(event.kind) && count as f64 <= budget.left;
+        let wants_ids = trace::is_consume_step(event.kind) && budget.holds(count);
 
         if needs_ids && count > MAX_READS_PER_EVENT {
             return Err(GapCause::Overload);
@@ -97,7 +78,7 @@ impl TraceOps {
 
         let mut unread = Vec::new();
         for offset in offsets.iter().flat_map(|range| range.start.0..range.end.0).map(QueueOffset) {
-            let may_read = needs_ids || budget.left > 0.0;
+            let may_read = needs_ids || !budget.is_empty();
             match may_read.then(|| self.read_summary(queue, offset, budget)).flatten() {
                 Some(message) => {
                     let wire = self.entry_event(event, queue, offset, &message);
@@ -139,11 +120,11 @@ impl TraceOps {
         &self,
         queue: &Queue,
         offset: QueueOffset,
-        budget: &mut ReadBudget,
+        budget: &mut TokenBucket,
     ) -> Option<Summary> {
-        budget.left -= 1.0;
+        budget.take(1);
         let entry = self.view.queue_entry(&queue.topic, queue.id, offset).ok()??;
-        budget.left -= f64::from(entry.len / BYTES_PER_READ);
+        budget.take(u64::from(entry.len / BYTES_PER_READ));
 
         let stored = self.view.read_message(&queue.topic, MessageRef::new(queue.id, &entry));
         Summary::of(stored.ok()??)

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use gateway_core::run_blocking;
 use proto::admin::TraceRecord;
+use proto::internal::TokenBucket;
 use proto::internal::{ErrorChain, trace};
 use proto::{QueueId, Timestamp};
 use raft::{LogIndex, NodeId};
@@ -14,7 +15,7 @@ use tracing::{debug, warn};
 
 use super::TraceOps;
 use super::packing::Packer;
-use super::records::ReadBudget;
+use super::records::READS_PER_SECOND;
 use crate::machine::base::trace::Event;
 use crate::machine::{Append, Command, NewMessage};
 use crate::replica::trace_buffer::{GapCause, Gaps};
@@ -30,7 +31,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(60);
 /// Writes traces until dropped.
 pub async fn run(ops: Arc<TraceOps>) {
     let buffer = ops.view.traces();
-    let mut budget = ReadBudget::full(Instant::now());
+    let mut budget = TokenBucket::per_second(READS_PER_SECOND, Instant::now());
     let mut last_warning = None;
 
     // In this order, so that every event is either kept or older than the gap.
@@ -80,7 +81,7 @@ pub async fn watch_replicas(ops: Arc<TraceOps>) {
 }
 
 /// Returns what is left of the budget.
-async fn write_events(ops: &Arc<TraceOps>, events: Vec<Event>, budget: ReadBudget) -> ReadBudget {
+async fn write_events(ops: &Arc<TraceOps>, events: Vec<Event>, budget: TokenBucket) -> TokenBucket {
     let latest = events.iter().map(Event::end_time).max().unwrap_or_default();
     if let Err(cause) = ops.check_space() {
         ops.view.traces().add_gap(None, cause, latest);
@@ -126,7 +127,7 @@ impl TraceOps {
         Packer::new(self.replica.settings.advertised.clone(), now)
     }
 
-    fn pack(&self, events: &[Event], mut budget: ReadBudget) -> (Vec<NewMessage>, ReadBudget) {
+    fn pack(&self, events: &[Event], mut budget: TokenBucket) -> (Vec<NewMessage>, TokenBucket) {
         let mut packer = self.packer(self.view.now());
         for event in events {
             self.add_records(event, &mut budget, &mut packer);

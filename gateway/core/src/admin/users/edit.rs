@@ -2,6 +2,7 @@
 
 use proto::{
     acl::{self, InvalidAcl, Pattern},
+    internal::Cause,
     users::{Account, Policy, change_user_request::Change},
 };
 
@@ -10,7 +11,7 @@ use proto::{
 pub(super) enum EditError {
     #[error(transparent)]
     Invalid(#[from] InvalidAcl),
-    #[error("the user exists; updateUser changes it")]
+    #[error("{}; updateUser changes it", Cause::UserExists)]
     Exists,
     #[error("no such user")]
     NotFound,
