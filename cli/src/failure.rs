@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, io, process::ExitCode};
 
-use proto::{admin, hop};
+use proto::{admin, hop, internal::Cause};
 use thiserror::Error;
 use tonic::{Code, Status};
 
@@ -62,6 +62,10 @@ impl Failure {
     pub(crate) fn reason(&self) -> &str {
         let (Self::Rejected(reason) | Self::NotDone(reason) | Self::Unknown(reason)) = self;
         reason
+    }
+
+    pub(crate) fn is_refusal(&self, cause: Cause<'_>) -> bool {
+        matches!(self, Self::Rejected(reason) if cause.is_in(reason))
     }
 
     /// The same failure of a request that changes nothing, whose outcome cannot be unknown.

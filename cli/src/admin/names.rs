@@ -7,7 +7,7 @@ use proto::{ConsumerGroup, Topic, admin::DescribeTopicRequest, lookup::Lookup, t
 use super::{
     consumers::{connections::connections, consumer_group, progress},
     session::Session,
-    topics::topic,
+    topics::lookup,
 };
 use crate::{failure::Failure, output::Report, terminal};
 
@@ -87,8 +87,8 @@ impl Names {
         }
         for name in &self.topics {
             if finds_nothing(session, Lookup::of_topic(name)).await {
-                let known = topic::topics(session).await.unwrap_or_default();
-                return Some(missing("topic", name.as_str(), known.iter().map(topic::name)));
+                let known = lookup::topics(session).await.unwrap_or_default();
+                return Some(missing("topic", name.as_str(), known.iter().map(lookup::name)));
             }
         }
         None

@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::{
     admin::{
         session::{Session, change},
-        topics::{queue_counts, topic, write_permission},
+        topics::{lookup, queue_counts, write_permission},
         ui::confirmation::Confirmation,
     },
     failure::Failure,
@@ -126,9 +126,9 @@ async fn topics_of(session: &Session, broker: &str) -> Result<Vec<String>, Failu
     let hosted = queue_counts::list(session, "").await?.into_iter();
     let mut names: Vec<_> =
         hosted.filter(|config| config.broker_name == broker).map(|config| config.topic).collect();
-    for info in topic::topics(session).await? {
+    for info in lookup::topics(session).await? {
         if info.placement.iter().any(|placement| placement.broker_name == broker) {
-            names.push(topic::name(&info).to_owned());
+            names.push(lookup::name(&info).to_owned());
         }
     }
     names.sort_by_cached_key(|name| {

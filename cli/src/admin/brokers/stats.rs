@@ -18,7 +18,7 @@ use crate::{
             Session,
             nodes::{self, BrokerSelector, Node},
         },
-        topics::topic,
+        topics::lookup,
         ui::{
             progress,
             time::{format_time, heading},
@@ -176,7 +176,7 @@ impl StatsAll {
         }
         let lags = lags(session).await?;
         let mut lines: BTreeMap<(String, String), Line> = BTreeMap::new();
-        for name in topic::names(session).await? {
+        for name in lookup::names(session).await? {
             let groups: Vec<&String> =
                 lags.keys().filter(|(t, _)| *t == name).map(|(_, g)| g).collect();
             let none = vec![String::new()];

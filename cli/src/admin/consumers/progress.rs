@@ -13,7 +13,7 @@ use super::consumer_group::{find, groups, lag, queues};
 use super::obstacles::Obstacles;
 use super::rollouts::{self, Rollout};
 use crate::admin::session::{Session, if_served};
-use crate::admin::topics::topic;
+use crate::admin::topics::lookup;
 use crate::admin::ui::time::{format_time, heading};
 use crate::failure::Failure;
 use crate::output::{Report, Rows};
@@ -168,9 +168,9 @@ async fn lag_by_priority(
     session: &Session,
     queues: &[QueueProgress],
 ) -> BTreeMap<String, BTreeMap<u32, u64>> {
-    let topics = topic::topics(session).await.unwrap_or_default();
-    let topics = topics.iter().filter(|info| topic::has_type(info, MessageType::Priority));
-    let topics: BTreeSet<_> = topics.map(topic::name).collect();
+    let topics = lookup::topics(session).await.unwrap_or_default();
+    let topics = topics.iter().filter(|info| lookup::has_type(info, MessageType::Priority));
+    let topics: BTreeSet<_> = topics.map(lookup::name).collect();
     let mut lags = BTreeMap::<_, BTreeMap<_, _>>::new();
     for queue in queues.iter().filter(|queue| topics.contains(queue.topic.as_str())) {
         *lags.entry(queue.topic.clone()).or_default().entry(queue.queue_id).or_default() +=

@@ -12,7 +12,7 @@ use proto::{
 };
 
 use crate::{
-    admin::{messages::query::query, session::Session, topics::topic},
+    admin::{messages::query::query, session::Session, topics::lookup},
     failure::Failure,
 };
 
@@ -71,8 +71,8 @@ pub(super) async fn preview(
     request: &ResetOffsetsRequest,
     progress: &[QueueProgress],
 ) -> Result<Vec<QueueReset>> {
-    let described = topic::describe(session, &request.topic.parse::<Topic>()?).await?;
-    if described.topic.is_some_and(|topic| topic::has_type(&topic, MessageType::Lite)) {
+    let described = lookup::describe(session, &request.topic.parse::<Topic>()?).await?;
+    if described.topic.is_some_and(|topic| lookup::has_type(&topic, MessageType::Lite)) {
         bail!(Failure::Rejected("the reset of a LITE topic cannot be previewed".into()));
     }
     let mut queues = described.queues;

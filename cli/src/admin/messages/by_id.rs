@@ -18,7 +18,7 @@ use super::{
     timeline::{MAX_CONCURRENT_QUERIES, Timelines},
 };
 use crate::{
-    admin::{session::Session, topics::topic},
+    admin::{session::Session, topics::lookup},
     failure::Failure,
     output::Report,
 };
@@ -55,7 +55,7 @@ impl ById {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let topics = match &self.topic {
             Some(topic) => vec![topic.to_string()],
-            None => topic::names(session).await?,
+            None => lookup::names(session).await?,
         };
         let mut search = self.search(session, &topics).await;
         let mut timelines = self.timelines(session, topics, &search).await;

@@ -11,13 +11,14 @@ use proto::internal::trace::TOOL_CLIENT_PREFIX;
 use proto::{
     ConsumerGroup, TagFilter, Topic,
     admin::{QueryMessagesRequest, QueuePlace, query_messages_request::By},
+    internal::Cause,
 };
 use raftmq_client::{
     ClientConfig, FilterExpression, InitialOffset, MessageQueue, MessageView, PullConsumer,
 };
 use serde_json::{Value, json};
 
-use super::{body, query::query, send_message, tier_search::is_tier_failure};
+use super::{body, query::query, send_message};
 use crate::{
     admin::{session::Session, topics::route, ui::time::TimeArg},
     failure::Failure,
@@ -189,7 +190,9 @@ impl Consume {
                 ..Default::default()
             };
             awaits |= match query(session, request).await {
-                Err(Failure::NotDone(why)) if is_tier_failure(&why) => bail!(Failure::NotDone(why)),
+                Err(Failure::NotDone(why)) if Cause::TieredStorage.is_in(&why) => {
+                    bail!(Failure::NotDone(why))
+                }
                 // A consumer need not have the right to query.
                 Err(_) => break,
                 Ok(response) => response.messages.iter().any(|message| message.log_offset == 0),

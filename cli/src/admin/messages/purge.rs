@@ -5,6 +5,7 @@ use clap::Args;
 use proto::{
     ConsumerGroup, Topic,
     admin::{PurgeMessagesRequest, PurgeMessagesResponse},
+    internal::Cause,
 };
 use serde_json::json;
 
@@ -69,9 +70,13 @@ impl Discard {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let topic = dead_letter_topic(&self.group);
         // The topic is created with the first dead letter.
-        let absent = format!("topic {topic} does not exist");
+        let is_absent = |failure: &Failure| failure.is_refusal(Cause::TopicNotFound(&topic));
+
         match self.options.purge(session, &topic, self.end).await {
-            Err(error) if error.to_string().contains(&absent) => {
+            // A failure after the first step has a context, and may have deleted messages.
+            Err(error)
+                if error.chain().count() == 1 && error.downcast_ref().is_some_and(is_absent) =>
+            {
                 let json = json!({ "topic": topic.as_str(), "messages": 0, "unread": 0 });
                 Ok(Report::new(json).line(format!("{} has no dead letters", self.group)))
             }

@@ -9,12 +9,13 @@ use proto::{
         QueuePlace, ScanMessagesRequest, StoredMessage,
         query_messages_request::{By, Reading},
     },
+    internal::Cause,
 };
 use serde_json::{Value, json};
 
 use super::{
     body,
-    scan::{self, Scan, parse_sql},
+    scan::{Scan, parse_sql},
     tail::{Tail, TailFlags},
     tier_search::Found,
     tracks,
@@ -253,7 +254,7 @@ impl Print {
         };
         if may_scan && (needs_scan || is_short(&found)) {
             found = match self.scan(session, &request).await {
-                Err(failure) if scan::is_unsupported(&failure) && self.sql.is_none() => {
+                Err(failure) if failure.is_refusal(Cause::EarlierRelease) && self.sql.is_none() => {
                     self.query(session, &request).await?
                 }
                 scanned => scanned?,

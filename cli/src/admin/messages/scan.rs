@@ -5,6 +5,7 @@ use proto::{
     BrokerName, ConsumerGroup, Topic,
     admin::{BrowseMessagesRequest, BrowsedMessage, ScanMessagesRequest, ScanMessagesResponse},
     filter::Expression,
+    internal::Cause,
 };
 
 use crate::{
@@ -15,10 +16,6 @@ use crate::{
     failure::Failure,
 };
 
-/// In a broker's refusal to merge that many queues in one scan.
-const TOO_MANY_QUEUES: &str = "more than 4,096 queues";
-const EARLIER_RELEASE: &str = "runs an earlier release";
-
 pub(super) fn parse_sql(text: &str) -> Result<String> {
     text.parse::<Expression>()?;
     Ok(text.to_owned())
@@ -26,11 +23,6 @@ pub(super) fn parse_sql(text: &str) -> Result<String> {
 
 pub(crate) fn dead_letter_topic(group: &ConsumerGroup) -> Topic {
     format!("%DLQ%{group}").parse().expect("the name of a consumer group fits after the prefix")
-}
-
-/// Whether the access point or a leader lacks the scan.
-pub(super) fn is_unsupported(failure: &Failure) -> bool {
-    matches!(failure, Failure::Rejected(why) if why.contains(EARLIER_RELEASE))
 }
 
 /// It ends with the newest message at its beginning, so that it ends under load too.
@@ -60,7 +52,7 @@ impl<'a> Scan<'a> {
         let mut scan =
             Self { session, request: None, template, queues: Vec::new(), marks_copies: true };
         match scan.bounded(query.clone()).await {
-            Err(Failure::Rejected(why)) if why.contains(TOO_MANY_QUEUES) => {
+            Err(failure) if failure.is_refusal(Cause::TooManyQueuesToScan) => {
                 scan.queues = queues(session, &query).await?;
             }
             bounded => scan.request = bounded?,
@@ -126,7 +118,7 @@ pub(crate) async fn page(
     request: ScanMessagesRequest,
 ) -> Result<ScanMessagesResponse, Failure> {
     let call = session.call(request, |mut c, r| async move { if_served(c.scan_messages(r).await) });
-    let too_old = || Failure::Rejected(format!("{} {EARLIER_RELEASE}", session.address()));
+    let too_old = || Failure::Rejected(format!("{} {}", session.address(), Cause::EarlierRelease));
     let mut page = call.await?.ok_or_else(too_old)?;
     Failure::of(page.error.take()).map(|()| page)
 }

@@ -1,9 +1,10 @@
 //! Continues a query by id or key through all tiered objects of its time range.
 
 use proto::admin::{QueryMessagesRequest, QueryMessagesResponse, SearchTierRequest, StoredMessage};
+use proto::internal::Cause;
 
 use crate::{
-    admin::{session::Session, topics::topic, ui::progress},
+    admin::{session::Session, topics::lookup, ui::progress},
     failure::Failure,
 };
 
@@ -14,17 +15,12 @@ pub(super) struct Found {
     pub(super) problem: Option<String>,
 }
 
-/// Whether a broker failed to read offloaded messages.
-pub(super) fn is_tier_failure(why: &str) -> bool {
-    why.contains("tiered storage:")
-}
-
 impl Found {
     /// A failure of tiered storage leaves the search incomplete; any other ends it.
     pub(super) fn of(result: Result<QueryMessagesResponse, Failure>) -> Result<Self, Failure> {
         match result {
             Ok(response) => Ok(Self { response, problem: None }),
-            Err(Failure::NotDone(why)) if is_tier_failure(&why) => {
+            Err(Failure::NotDone(why)) if Cause::TieredStorage.is_in(&why) => {
                 let response = QueryMessagesResponse { truncated: true, ..Default::default() };
                 Ok(Self { response, problem: Some(why) })
             }
@@ -43,7 +39,7 @@ impl Found {
             return;
         }
         let Ok(name) = query.topic.parse() else { return };
-        let Ok(Some(info)) = topic::find(session, &name).await else { return };
+        let Ok(Some(info)) = lookup::find(session, &name).await else { return };
         let first_problem = self.problem.take();
         let counter = progress::counter("objects searched");
         let mut has_more = false;

@@ -14,7 +14,7 @@ use crate::{
     admin::{
         consumers::consumer_group,
         session::{Session, specs::one_cluster},
-        topics::{attributes, topic},
+        topics::{attributes, lookup},
     },
     output::{Report, Rows},
     text_file,
@@ -80,7 +80,7 @@ fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
         file.topics.iter().zip(&plan.topics)
     {
         let kind = attributes::describe(&config.accepts);
-        let permission = topic::permission_name(config.permission);
+        let permission = lookup::permission_name(config.permission);
         topics.push(json!({
             "name": config.topic,
             "message_type": kind,

@@ -23,7 +23,7 @@ use crate::admin::{
         Session,
         specs::{Specs, group_request, topic_request},
     },
-    topics::{dedup, retention, topic},
+    topics::{dedup, lookup, retention},
 };
 
 /// How an entry of the file compares with the cluster.
@@ -65,8 +65,8 @@ impl Plan {
     pub(super) async fn of(session: &Session, file: &Metadata) -> Result<Self> {
         let mut plan = Self::default();
         let specs = Specs::read(session).await?;
-        let known = topic::topics(session).await?;
-        let known: BTreeMap<_, _> = known.iter().map(|info| (topic::name(info), info)).collect();
+        let known = lookup::topics(session).await?;
+        let known: BTreeMap<_, _> = known.iter().map(|info| (lookup::name(info), info)).collect();
         for wanted in &file.topics {
             let name = wanted.config.topic.as_str();
             match known.get(name).zip(specs.topics.get(name)) {

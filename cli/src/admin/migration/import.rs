@@ -17,7 +17,7 @@ use crate::{
     admin::{
         metadata::{file::Metadata, import_plan::import},
         session::specs,
-        topics::topic,
+        topics::lookup,
     },
     failure::Failure,
     terminal,
@@ -83,7 +83,7 @@ impl Topic<'_> {
         let old = metadata.topics.last().and_then(|topic| metadata.topic_spec(topic).retention_ms);
         let Some(ms) = old else { return Ok(()) };
         let name = self.name;
-        if topic::find(self.new.session, &name.parse()?)
+        if lookup::find(self.new.session, &name.parse()?)
             .await?
             .is_some_and(|info| info.retention_ms != ms)
         {

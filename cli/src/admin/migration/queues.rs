@@ -8,7 +8,7 @@ use super::{
     rocketmq::pull::{Batch, Filter, Pull, SCAN_TIME},
     topic::{Access, Side, Topic},
 };
-use crate::admin::topics::topic::describe;
+use crate::admin::topics::lookup::describe;
 
 /// A broker name and a queue id.
 pub(super) type Queue = (String, u32);

@@ -2,6 +2,7 @@
 
 use proto::{
     admin::SpecDifference,
+    internal::Cause,
     users::{Account, Policies, Resources, Secret, UserUpdate, change_user_request::Change},
 };
 
@@ -65,7 +66,7 @@ async fn has_secret(
     let same = Account { secret: Some(secret.clone()), policies: Vec::new(), ..old.clone() };
     match users.change(name, Change::Create(same)).await {
         Ok(_) => Ok(true),
-        Err(Failure::Rejected(why)) if why.contains("the user exists") => Ok(false),
+        Err(failure) if failure.is_refusal(Cause::UserExists) => Ok(false),
         Err(failure) => Err(failure),
     }
 }

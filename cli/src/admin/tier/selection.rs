@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::{
     admin::{
         session::{Session, nodes::BrokerSelector},
-        topics::topic,
+        topics::lookup,
     },
     failure::Failure,
     output::Report,
@@ -36,7 +36,7 @@ impl Selection {
             bail!(Failure::NotDone(format!("{} knows no broker", session.address())));
         }
         let Some(name) = &self.topic else { return Ok(brokers) };
-        let hosts = topic::find(session, name).await?.unwrap_or_default().placement;
+        let hosts = lookup::find(session, name).await?.unwrap_or_default().placement;
         brokers.retain(|broker| hosts.iter().any(|host| host.broker_name == *broker));
         if brokers.is_empty() {
             bail!(Failure::Rejected(format!(

@@ -8,7 +8,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::queue_ranges;
+use super::{lookup, queue_ranges};
 use crate::{
     admin::{
         brokers::retire_broker,
@@ -51,7 +51,7 @@ pub(super) fn update(
 
 /// The deletion of a topic from all its broker groups. Fails unless each of them responds.
 pub(super) async fn deletion(session: &Session, topic: &Topic) -> Result<Report> {
-    let messages = match queue_ranges::describe(session, topic).await {
+    let messages = match lookup::describe_partly(session, topic).await {
         Ok(described) if is_absent(&described) => {
             let json = json!({ "dry_run": true, "action": "none", "topic": topic.as_str() });
             return Ok(Report::new(json).line(format!("dry run: topic {topic} does not exist")));
@@ -92,7 +92,7 @@ pub(super) async fn removal(
     broker: &BrokerName,
     force: bool,
 ) -> Result<Report> {
-    let described = queue_ranges::describe(session, topic).await?;
+    let described = lookup::describe_partly(session, topic).await?;
     let Some(info) = &described.topic else {
         Failure::of(described.error)?;
         bail!(Failure::Rejected(format!("topic {topic} does not exist")));

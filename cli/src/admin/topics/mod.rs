@@ -8,6 +8,7 @@ pub(super) mod extend;
 mod forced_removal;
 pub(super) mod lite;
 mod local_time;
+pub(super) mod lookup;
 pub(super) mod queue_counts;
 pub(super) mod queue_ranges;
 pub(super) mod reassign;

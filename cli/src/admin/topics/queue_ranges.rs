@@ -2,11 +2,11 @@
 
 use proto::{
     BrokerName, Topic,
-    admin::{DescribeTopicRequest, DescribeTopicResponse, ListLiteTopicsRequest, QueueInfo},
+    admin::{DescribeTopicResponse, ListLiteTopicsRequest, QueueInfo},
     v2::MessageType,
 };
 
-use super::topic::has_type;
+use super::lookup::{describe_partly, has_type};
 use crate::{admin::session::Session, failure::Failure};
 
 /// The queues on all broker groups, or on `broker` alone. Then the others may be down.
@@ -15,17 +15,8 @@ pub(crate) async fn list(
     topic: &Topic,
     broker: Option<&BrokerName>,
 ) -> Result<Vec<QueueInfo>, Failure> {
-    let described = describe(session, topic).await?;
+    let described = describe_partly(session, topic).await?;
     of_description(session, topic, broker, described).await
-}
-
-/// The description, with the error of any broker group left in it.
-pub(super) async fn describe(
-    session: &Session,
-    topic: &Topic,
-) -> Result<DescribeTopicResponse, Failure> {
-    let request = DescribeTopicRequest { topic: topic.to_string() };
-    session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await
 }
 
 /// Like [`list`], for a topic that is already described.

@@ -5,8 +5,7 @@ use clap::Args;
 use proto::{
     Topic,
     admin::{
-        DescribeTopicResponse, LimitedKind, ListTopicsRequest, Placement, PreviewRetentionRequest,
-        Retention, TopicHost, TopicInfo, TopicSpec,
+        LimitedKind, Placement, PreviewRetentionRequest, Retention, TopicHost, TopicInfo, TopicSpec,
     },
     internal::spec::{attribute_changes, changed_attributes, validate_topic},
     lite::TopicAttributes,
@@ -18,7 +17,9 @@ use serde_json::{Value, json};
 use super::{
     attributes,
     dedup::{self, DedupFlags},
-    dry_run, lite, local_time, queue_counts, queue_ranges,
+    dry_run, lite, local_time,
+    lookup::{describe, find, has_type, name, permission_name, topics},
+    queue_counts,
     retention::{self, Preview},
 };
 use crate::{
@@ -441,46 +442,6 @@ impl Status {
     }
 }
 
-pub(crate) async fn describe(
-    session: &Session,
-    topic: &Topic,
-) -> Result<DescribeTopicResponse, Failure> {
-    let response = queue_ranges::describe(session, topic).await?;
-    Failure::of(response.error.clone())?;
-    Ok(response)
-}
-
-/// The names of all topics, sorted.
-pub(crate) async fn names(session: &Session) -> Result<Vec<String>> {
-    let mut names: Vec<String> =
-        topics(session).await?.iter().map(|topic| name(topic).to_owned()).collect();
-    names.sort_unstable();
-    Ok(names)
-}
-
-pub(crate) async fn topics(session: &Session) -> Result<Vec<TopicInfo>, Failure> {
-    let response = session
-        .call(ListTopicsRequest {}, |mut c, r| async move { c.list_topics(r).await })
-        .await?;
-    Failure::of(response.error)?;
-    Ok(response.topics)
-}
-
-/// The topic, if it exists. An unresponsive broker is an error only if no other broker has the
-/// topic.
-pub(crate) async fn find(session: &Session, topic: &Topic) -> Result<Option<TopicInfo>, Failure> {
-    let mut session = session.clone();
-    session.scope.topic = Some(topic.clone());
-    let response = session
-        .call(ListTopicsRequest {}, |mut c, r| async move { c.list_topics(r).await })
-        .await?;
-    let found = response.topics.into_iter().find(|known| name(known) == topic.as_str());
-    if found.is_none() {
-        Failure::of(response.error)?;
-    }
-    Ok(found)
-}
-
 /// Rejects a name that refers to separate topics in several clusters: a change to all of them would
 /// copy one topic's type and permission to the others.
 async fn check_unambiguous(session: &Session, topic: &Topic) -> Result<()> {
@@ -505,14 +466,6 @@ async fn check_unambiguous(session: &Session, topic: &Topic) -> Result<()> {
         )));
     }
     Ok(())
-}
-
-pub(crate) fn has_type(topic: &TopicInfo, kind: MessageType) -> bool {
-    topic.config.as_ref().is_some_and(|config| config.accepts.contains(&kind.into()))
-}
-
-pub(crate) fn name(topic: &TopicInfo) -> &str {
-    topic.config.as_ref().map_or("", |config| &config.topic)
 }
 
 fn table(topics: &[TopicInfo]) -> Rows {
@@ -544,11 +497,6 @@ fn as_json(topic: &TopicInfo) -> Value {
         "retention_ms": topic.retention_ms,
         "retention_bytes": topic.retention_bytes,
     })
-}
-
-pub(crate) fn permission_name(number: i32) -> String {
-    Permission::try_from(number)
-        .map_or_else(|_| number.to_string(), |permission| permission.as_str_name().to_owned())
 }
 
 #[cfg(test)]

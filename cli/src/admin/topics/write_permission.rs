@@ -10,7 +10,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{queue_counts, topic};
+use super::{lookup, queue_counts};
 use crate::{
     admin::{
         session::{Session, resolve, specs},
@@ -70,12 +70,12 @@ impl Add {
         let mut counts = queue_counts::list(session, "").await?;
         counts.retain(|config| config.broker_name == broker);
         let mut opened = Vec::new();
-        for topic in topic::topics(session).await? {
+        for topic in lookup::topics(session).await? {
             if queues(&topic, &broker) != Some(0) {
                 continue;
             }
             let most = topic.placement.iter().map(|placement| placement.queues).max();
-            let before = counts.iter().find(|config| config.topic == topic::name(&topic));
+            let before = counts.iter().find(|config| config.topic == lookup::name(&topic));
             let placement = before.and_then(|config| config.keys.as_ref()?.placement.as_ref());
             let is_former = placement.is_some_and(|placement| {
                 placement.former.iter().any(|former| former.broker_name == broker)
@@ -114,9 +114,9 @@ pub(crate) async fn open_topics(
     session: &Session,
     broker: &str,
 ) -> Result<(Vec<TopicInfo>, Vec<String>), Failure> {
-    let mut open = topic::topics(session).await?;
+    let mut open = lookup::topics(session).await?;
     open.retain(|topic| {
-        let is_internal = topic::name(topic).parse::<Topic>().is_ok_and(|name| is_internal(&name));
+        let is_internal = lookup::name(topic).parse::<Topic>().is_ok_and(|name| is_internal(&name));
         queues(topic, broker) > Some(0) && !is_internal
     });
     let (elsewhere, alone): (Vec<_>, Vec<_>) = open.into_iter().partition(|topic| {
@@ -125,7 +125,7 @@ pub(crate) async fn open_topics(
             .iter()
             .any(|placement| placement.broker_name != broker && placement.queues > 0)
     });
-    Ok((elsewhere, alone.iter().map(|topic| topic::name(topic).to_owned()).collect()))
+    Ok((elsewhere, alone.iter().map(|topic| lookup::name(topic).to_owned()).collect()))
 }
 
 pub(crate) fn only_writable(broker: &str, topics: &[String]) -> String {
@@ -166,7 +166,7 @@ pub(crate) async fn preview_closing(
     confirmation: &Confirmation,
 ) -> Result<(), Failure> {
     for topic in topics.iter().filter(|_| confirmation.is_interactive()) {
-        specs::preview(session, change(topic::name(topic), broker, 0, None)).await?;
+        specs::preview(session, change(lookup::name(topic), broker, 0, None)).await?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use proto::standby_rpc::Gap;
 
 use crate::admin::messages::query::query;
 use crate::admin::session::Session;
-use crate::admin::topics::topic::describe;
+use crate::admin::topics::lookup::describe;
 use crate::failure::Failure;
 
 /// Topics that are looked up in the active region concurrently.
