@@ -1,20 +1,15 @@
 //! The manual: its links, its index, the README's commands, and the generated page.
 
+mod readme;
+
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use broker_service::{service_compat::config::Config, settings::EffectiveConfig};
-use rustix::process::{Pid, WaitOptions, waitpid};
 use tests::binaries::{self, repository};
-use tests::cluster::CATCH_UP;
-use tests::eventually;
-use tests::network::on_loopback_only;
-use tests::process::Process;
-use tests::scratch::Scratch;
 
 const CONFIGURATION: &str = "docs/operations/configuration.md";
 const CONFIGURATION_HEAD: &str = "\
@@ -89,12 +84,12 @@ fn every_link_has_its_target() {
 }
 
 #[test]
-fn the_index_links_to_every_page() {
-    let index = repository().join("docs/README.md").canonicalize().expect("the index");
-    let linked = links(&index);
-    let mut pages = pages_in(&repository().join("docs").canonicalize().expect("the manual"));
-    // Decisions are linked as a folder.
-    pages.retain(|page| !page.parent().is_some_and(|folder| folder.ends_with("decisions")));
+fn an_index_links_to_every_page() {
+    let manual = repository().join("docs").canonicalize().expect("the manual");
+    let index = manual.join("README.md");
+    let linked = [links(&index), links(&manual.join("decisions/README.md"))].concat();
+
+    let mut pages = pages_in(&manual);
     pages.retain(|page| *page != index && !linked.iter().any(|(file, _)| file == page));
     assert!(pages.is_empty(), "{pages:#?}");
 }
@@ -141,139 +136,4 @@ fn the_configuration_reference_is_current() {
     }
     let written = fs::read_to_string(page).unwrap_or_default();
     assert!(written == current, "run MANUAL_WRITE=1 make test ONLY=manual::");
-}
-
-/// The commands of the README's first section, and the alternatives on the page that it links to.
-fn readme_commands() -> Vec<String> {
-    let mut commands = commands_in("README.md", "Install, run, test");
-    commands.extend(commands_in("docs/develop/building.md", "Other ways to run"));
-    commands
-}
-
-/// The lines of a section's code blocks, and its code spans that are command lines. A `text` block
-/// is output, and is skipped.
-fn commands_in(page: &str, heading: &str) -> Vec<String> {
-    const TOOLS: [&str; 6] = ["make ", "cargo ", "broker ", "namesrv ", "mqadmin ", "mqbench "];
-    let text = fs::read_to_string(repository().join(page)).expect("a page");
-    let section = text.split("\n## ").find(|section| section.starts_with(heading));
-    let mut commands = Vec::new();
-    for (at, part) in section.expect("the section").split("```").enumerate() {
-        if at % 2 == 1 {
-            if part.starts_with("text\n") {
-                continue;
-            }
-            let lines = part.lines().skip(1).filter_map(|line| line.split('#').next());
-            commands.extend(lines.map(str::trim).filter(|line| !line.is_empty()));
-        } else {
-            let spans = part.split('`').skip(1).step_by(2);
-            commands.extend(spans.filter(|span| TOOLS.iter().any(|tool| span.starts_with(*tool))));
-        }
-    }
-    commands.into_iter().map(str::to_owned).collect()
-}
-
-/// A command line in a shell whose `PATH` has only the binaries under test.
-struct Shell(Process);
-
-impl Shell {
-    /// Starts it in a new directory, beside the RocketMQ files that the manual names.
-    fn start(line: &str, directory: &Path) -> Self {
-        fs::create_dir(directory).expect("a directory");
-        fs::write(directory.join("broker.conf"), "brokerName=broker-a\n").expect("a file");
-        fs::write(directory.join("namesrv.properties"), "listenPort=9876\n").expect("a file");
-        let script = format!("cd \"$1\" && export HOME=\"$1\" PATH=\"$2\" && exec {line}");
-        let arguments: Vec<OsString> = vec![
-            "-c".into(),
-            script.into(),
-            "sh".into(),
-            directory.as_os_str().to_owned(),
-            binaries::program("mqadmin").with_file_name("").into_os_string(),
-        ];
-        let log = directory.join("output");
-        let mut process = Process::new(line.to_owned(), PathBuf::from("/bin/sh"), arguments, log);
-        process.start();
-        Self(process)
-    }
-
-    async fn prints(&self, text: &str) {
-        eventually(self.0.name(), CATCH_UP, async || {
-            let output = self.0.log();
-            if output.contains(text) { Ok(()) } else { Err(output) }
-        })
-        .await;
-    }
-
-    async fn succeeds(&mut self) {
-        let status = self.0.exit(CATCH_UP).await.expect("it exits");
-        assert!(status.success(), "{}: {status}\n{}", self.0.name(), self.0.log());
-    }
-
-    async fn stop(&mut self) {
-        self.0.terminate();
-        self.succeeds().await;
-    }
-}
-
-impl Drop for Shell {
-    /// SIGKILL would leave the servers of `localCluster` running after a failed test.
-    fn drop(&mut self) {
-        if self.0.is_running() {
-            self.0.terminate();
-            let pid = self.0.pid().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
-            let _ = waitpid(pid, WaitOptions::empty());
-        }
-    }
-}
-
-/// Commands that build are not run, but their targets and packages must exist.
-fn assert_buildable(line: &str) {
-    let words: Vec<&str> = line.split(' ').collect();
-    if words[0] == "make" {
-        let makefile = fs::read_to_string(repository().join("Makefile")).expect("the Makefile");
-        assert!(makefile.contains(&format!("\n{}:", words[1])), "{line}: no such target");
-        return;
-    }
-    let (_, packages) = line.split_once("--locked ").expect("cargo install, with packages last");
-    for package in packages.split(' ') {
-        let manifest = fs::read_to_string(repository().join(package).join("Cargo.toml"));
-        let name = format!("[package]\nname = \"{package}\"\n");
-        assert!(manifest.is_ok_and(|text| text.contains(&name)), "{line}: no package {package}");
-    }
-}
-
-/// The commands use the default ports, so they get a network namespace.
-#[test]
-fn the_readmes_commands_work() {
-    on_loopback_only("manual::the_readmes_commands_work", async {
-        let scratch = Scratch::new();
-        let mut cluster = None;
-        let mut servers = Vec::new();
-        let mut clients = 0;
-        for (at, line) in readme_commands().into_iter().enumerate() {
-            let directory = scratch.path().join(at.to_string());
-            if line.starts_with("make ") || line.starts_with("cargo ") {
-                assert_buildable(&line);
-            } else if line.starts_with("broker ") || line.starts_with("namesrv ") {
-                servers.push((line, directory));
-            } else if line.starts_with("mqadmin localCluster") {
-                // As in all cluster tests, the machine's disk usage must not matter.
-                let line = format!("{line} --set=log.disk_high=100 --set=log.disk_full=100");
-                let shell = Shell::start(&line, &directory);
-                shell.prints("RaftMQ is running at 127.0.0.1:9876").await;
-                cluster = Some(shell);
-            } else {
-                Shell::start(&line, &directory).succeeds().await;
-                clients += 1;
-            }
-        }
-        assert!(clients > 0 && !servers.is_empty(), "{:#?}", readme_commands());
-        cluster.expect("the README starts a local cluster").stop().await;
-
-        for (line, directory) in servers {
-            let mut shell = Shell::start(&line, &directory);
-            let is_replica = line.contains("--raft-peers");
-            shell.prints(if is_replica { "waiting for peers" } else { "serving" }).await;
-            shell.0.kill();
-        }
-    });
 }
