@@ -51,7 +51,7 @@ CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help demo cluster install test test-all test-long test-clients test-apps test-backup test-deploy test-machines test-dist test-arm64 test-tutorials lint advisories fix check \
+.PHONY: help demo cluster install test test-unit test-all test-long test-clients test-apps test-backup test-deploy test-machines test-dist test-arm64 test-tutorials lint advisories fix check \
 	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short api-baseline doc dist dist-arm64 package \
 	release portable build programs programs-test clients packages packages-clients packages-faults
 
@@ -81,6 +81,9 @@ dist-arm64: packages ## cross-compile the release archive for ARM64, into the sa
 
 test: programs$(filter -test,-$(PROFILE)) clients ## unit, property, crash and cluster tests (ONLY=part of a test's name, PROFILE=test|release)
 	@$(call RUN_TESTS,$(PROFILE)) $(if $(filter test,$(PROFILE)),--skip=shipped::) $(ONLY)
+
+test-unit: packages ## the tests that start no server and need no client or browser (ONLY=part of a test's name)
+	@$(call RUN_TESTS,test) --unit $(ONLY)
 
 test-all: ## every suite, and a table of results; needs root, micromamba and an idle machine
 	@.ci/suites lint test test-long test-clients test-apps test-tutorials test-backup test-deploy test-machines test-dist test-arm64 jepsen bench-timing

@@ -25,6 +25,8 @@ ROOT = Path(__file__).resolve().parent.parent
 CARGO = str(ROOT / ".ci/cargo")
 CARGO_TEST = [CARGO, "test", "--locked", "--workspace", "--all-features"]
 
+# The targets of --unit. They start no server, and need nothing that `make test` installs.
+UNIT_TARGETS = ["--lib", "--test=files", "--test=long_filters", "--test=replicas", "--test=scripted"]
 # These start first, so that the run does not end with one of them alone.
 SLOW = re.compile(r"conformance|java|official|shipped|state_model|jepsen/suite|jepsen/sim|tests/console|under_load::|sdk::")
 # Beyond MIN_JOBS, one starts after each SAMPLE_SECONDS in which the CPUs were idle for this share.
@@ -84,6 +86,8 @@ def select(filters: list[str]) -> list[str]:
 
 def build(args: argparse.Namespace) -> list[Job]:
     targets = [f"--test={name}" for name in args.test] or select(args.filters)
+    if args.unit:
+        targets = [target for target in UNIT_TARGETS if target in targets] or UNIT_TARGETS
     command = [*CARGO_TEST, "--no-run", "--message-format=json-render-diagnostics", *targets]
     cargo = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=False)
     if cargo.returncode:
@@ -246,6 +250,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("filters", nargs="*", help="run only the tests whose names contain one of these")
     parser.add_argument("--test", action="append", default=[], help="run this test target, not the default ones")
+    parser.add_argument("--unit", action="store_true", help="run only UNIT_TARGETS")
     parser.add_argument("--skip", action="append", default=[], help="leave out the tests whose names contain this")
     parser.add_argument("--jobs", type=int, required=True, help="the most tests at a time")
     parser.add_argument("--scratch", type=Path, required=True, help="parent of the tests' directories")
