@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use commitlog::position::LogOffset;
+use proto::lite::TopicAttributes;
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use super::codec_test::joined;
@@ -11,21 +12,30 @@ use super::mark::Mark;
 use super::table::{self, Command};
 use crate::machine::base::TimerId;
 use crate::machine::base::level::RaiseLevel;
+use crate::machine::catalog::commands::deletions::{DeletionSubject, MissedDeletion};
 use crate::machine::catalog::commands::groups::Backoff;
 use crate::machine::catalog::commands::retention::Retention;
 use crate::machine::catalog::commands::settings::Setting;
+use crate::machine::catalog::commands::spec::{Route, RouteKeys, Versioned};
+use crate::machine::catalog::commands::topics::QueueCounts;
 use crate::machine::catalog::{
     CloseQueues, DeleteGroup, DeleteTopic, GroupConfig, PutGroup, PutLiveSetting, PutQuota,
-    PutRetention, PutSetting, PutTopic, Quota, QuotaTarget, RetireTopic, SwitchGroup, TopicConfig,
+    PutRetention, PutSetting, PutTopic, PutTopicSpec, Quota, QuotaTarget, RecordDeletion,
+    RetireTopic, SwitchGroup, TopicConfig,
 };
-use crate::machine::dead_letters::{DeadLetterExpired, Redrive, RedriveToGroup};
+use crate::machine::dead_letters::{
+    DeadLetterExpired, FailureCommand, Redrive, RedriveToGroup, ResendMessage, SendBack,
+    WithMessage,
+};
 use crate::machine::offsets::commands::ResetTo;
 use crate::machine::offsets::{CommitOffset, FollowReset, ResetOffsets};
 use crate::machine::pop::Pop;
 use crate::machine::pop::commands::{Pick, Redelivery};
-use crate::machine::queues::{Append, NewMessage};
+use crate::machine::queues::{Append, NewMessage, Retry};
 use crate::machine::retention::commands::RelocatedMessage;
 use crate::machine::retention::{Expire, Reference, Relocate};
+use crate::machine::rollouts::UpdateSetAside;
+use crate::machine::rollouts::commands::SetAsideAction;
 use crate::machine::subscriptions::commands::RequeuedDelivery;
 use crate::machine::subscriptions::{Ack, ChangeInvisible, Handle, Release, Renew, Requeue};
 use crate::machine::timers::commands::DelayedMessage;
@@ -36,6 +46,7 @@ use crate::machine::transactions::{
     Verdict,
 };
 use crate::machine::users::PutUser;
+use crate::store::TopicId;
 
 #[test]
 fn golden() {
@@ -328,6 +339,128 @@ fn golden_administration() {
         (Command::Mark(Mark), "5a"),
     ];
     cases.iter().for_each(|(command, expected)| check(command, expected));
+}
+
+#[test]
+fn golden_settings() {
+    let group: ConsumerGroup = "g".parse().unwrap();
+    let backoff = Backoff::Exponential { initial_ms: 2, max_ms: 3, multiplier: 4 };
+    let config = GroupConfig { fifo: false, max_attempts: 5, backoff };
+    let quota = Quota { messages_per_second: 1, bytes_per_second: 2 };
+    let cases = [
+        (
+            Setting::Group(PutGroup { group: group.clone(), config }),
+            "02 0001 67 00 00000005 01 0000000000000002 0000000000000003 00000004",
+        ),
+        (Setting::Switch(SwitchGroup { group: group.clone(), enabled: true }), "3e 0001 67 01"),
+        (
+            Setting::Quota(PutQuota { of: QuotaTarget::Group(group), quota }),
+            "3f 01 0001 67 0000000000000001 0000000000000002",
+        ),
+    ];
+
+    for (setting, expected) in cases {
+        let command = Command::PutSetting(PutSetting { version: 9, setting });
+        check(&command, &format!("55 0000000000000009 {expected}"));
+    }
+}
+
+#[test]
+fn golden_topic_spec() {
+    let config = TopicConfig {
+        queues: 1,
+        permission: v2::Permission::ReadWrite,
+        accepts: vec![v2::MessageType::Normal],
+        placement: vec![("b".parse().unwrap(), 2)],
+        version: 3,
+    };
+    let route = Route {
+        config,
+        counts: QueueCounts { read: 5, write: 6, permission: v2::Permission::Read },
+        options: Some("o".into()),
+        other_hosts: "h".into(),
+        keys: Some(RouteKeys { broker: "c".parse().unwrap(), encoded: "k".into() }),
+    };
+    let attributes = TopicAttributes { expiration_s: 11, quota: 12 };
+    let spec = PutTopicSpec {
+        topic: "t".parse().unwrap(),
+        create_only: true,
+        is_copy: false,
+        route: Some(route),
+        retention: Some(Versioned { version: 7, value: Retention { ms: 8, bytes: 9 } }),
+        attributes: Some(Versioned { version: 10, value: attributes }),
+    };
+
+    check(
+        &Command::PutTopicSpec(spec.into()),
+        "b7 0001 74 01 00 \
+         01 00000001 04 01 01 0001 0001 62 00000002 0000000000000003 00000005 00000006 02 \
+         01 0001 6f 0001 68 01 0001 63 00000001 6b \
+         01 0000000000000007 0000000000000008 0000000000000009 \
+         01 000000000000000a 0000000b 0000000c",
+    );
+}
+
+#[test]
+fn golden_missed_deletion() {
+    let subject = DeletionSubject::Topic("t".parse().unwrap());
+    let deletion = MissedDeletion { version: 2, time: Timestamp(3) };
+    check(
+        &Command::RecordDeletion(RecordDeletion { subject, deletion, catches_up: true }),
+        "d3 00 0001 74 0000000000000002 0000000000000003 01",
+    );
+}
+
+#[test]
+fn golden_set_aside() {
+    for (action, byte) in [(SetAsideAction::Add, "00"), (SetAsideAction::Remove, "01")] {
+        let update = UpdateSetAside {
+            group: "g".parse().unwrap(),
+            topic: "t".parse().unwrap(),
+            queue: QueueId(2),
+            action,
+            offsets: vec![QueueOffset(3)],
+        };
+        let expected = format!("ca 0001 67 0001 74 00000002 {byte} 0001 0000000000000003");
+        check(&Command::UpdateSetAside(update), &expected);
+    }
+}
+
+#[test]
+fn golden_failures_with_a_message() {
+    let group = || "g".parse().unwrap();
+    let topic = || "t".parse().unwrap();
+    let queue = QueueId(2);
+    let offset = QueueOffset(3);
+    let expired = DeadLetterExpired { group: group(), topic: topic(), handles: vec![] };
+    let resend = ResendMessage { group: group(), topic: topic(), queue, offset };
+    let send_back = SendBack {
+        group: group(),
+        topic: topic(),
+        queue,
+        offset,
+        delay_ms: None,
+        retry: Retry { reconsume_times: 4, origin_id: "o".parse().unwrap() },
+        dedupe: None,
+        key_hashes: vec![],
+    };
+    let cases = [
+        (FailureCommand::Expired(expired), "01 0001 67 0001 74 0000"),
+        (
+            FailureCommand::SendBack(send_back),
+            "02 0001 67 0001 74 00000002 0000000000000003 00 00000004 0001 6f 00 00",
+        ),
+        (FailureCommand::Resend(resend), "03 0001 67 0001 74 00000002 0000000000000003"),
+    ];
+
+    for (command, inner) in cases {
+        let entry = (TopicId(1), queue, offset);
+        let with_message = WithMessage { command, entry, tag_hash: 6, bytes: "m".into() };
+        check(
+            &Command::WithMessage(with_message.into()),
+            &format!("b0 {inner} 00000001 00000002 0000000000000003 0000000000000006 00000001 6d"),
+        );
+    }
 }
 
 pub(super) fn check(command: &Command, expected: &str) {
