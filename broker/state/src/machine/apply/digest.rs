@@ -1,10 +1,7 @@
 //! The state digest, for comparing replicas.
 
-use crate::machine::base::{Digest, DigestHasher};
+use crate::machine::base::{Digest, DigestHasher, Encoding};
 use crate::machine::catalog;
-use crate::machine::catalog::commands::groups::encode_group_config;
-use crate::machine::catalog::commands::quotas::encode_quota_target;
-use crate::machine::catalog::commands::topics::encode_topic_config;
 use crate::machine::state::State;
 
 impl State {
@@ -67,8 +64,7 @@ impl State {
 
     fn fold_topics(&self, mut fold: DigestHasher) -> DigestHasher {
         for topic in self.catalog.topics.iter() {
-            let mut config = bytes::BytesMut::new();
-            encode_topic_config(&mut config, topic.config());
+            let config = topic.config().to_bytes();
             fold = fold.bytes(topic.name().as_str().as_bytes()).bytes(&config);
             let metadata = topic.metadata();
             fold = fold.word(metadata.born).word(metadata.readable.into());
@@ -90,10 +86,8 @@ impl State {
 
     fn fold_consumer_groups(&self, mut fold: DigestHasher) -> DigestHasher {
         for (id, name, config) in self.catalog.groups.iter() {
-            let mut bytes = bytes::BytesMut::new();
-            encode_group_config(&mut bytes, config);
             let metadata = self.catalog.groups.metadata(id);
-            fold = fold.bytes(name.as_str().as_bytes()).bytes(&bytes);
+            fold = fold.bytes(name.as_str().as_bytes()).bytes(&config.to_bytes());
             fold = fold.word(metadata.born).word(metadata.enabled.into());
         }
         fold
@@ -101,9 +95,7 @@ impl State {
 
     fn fold_quotas(&self, mut fold: DigestHasher) -> DigestHasher {
         for (of, quota) in self.catalog.quotas.iter() {
-            let mut bytes = bytes::BytesMut::new();
-            encode_quota_target(&mut bytes, of);
-            fold = fold.bytes(&bytes);
+            fold = fold.bytes(&of.to_bytes());
             fold = fold.word(quota.messages_per_second).word(quota.bytes_per_second);
         }
         fold

@@ -1,10 +1,9 @@
 //! Records the state digest at the latest marks in the log. These digests are not part of the
 //! replicated state, and are lost on restart.
 
-use bytes::BytesMut;
 use commitlog::position::LogIndex;
 
-use crate::machine::base::{ApplyContext, DecodeError, Digest, Encoding, Input, Outcome};
+use crate::machine::base::{ApplyContext, Digest, Outcome, layout};
 use crate::machine::state::State;
 
 /// Number of digests retained.
@@ -45,13 +44,7 @@ impl State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark;
 
-impl Encoding for Mark {
-    fn encode(&self, _: &mut BytesMut) {}
-
-    fn decode(_: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self)
-    }
-}
+layout! { struct Mark {} }
 
 #[cfg(test)]
 mod tests {

@@ -3,8 +3,8 @@
 //! Every change of a broker group's state is one command, which the leader proposes and every
 //! replica applies in log order. `docs/protocol/commands.md` describes their bytes.
 //!
-//! A new command is a private struct with an [`Encoding`] in its feature's `commands`, a method
-//! that applies it, and a row here. Tags are persisted: never reuse one.
+//! A new command is a private struct with a `layout!` in its feature's `commands`, a method that
+//! applies it, and a row here. Tags are persisted: never reuse one.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::Topic;

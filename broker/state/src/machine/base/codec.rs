@@ -56,10 +56,16 @@ pub(crate) fn count_u16(n: usize) -> u16 {
     u16::try_from(n).expect("list was bounded where the request came in")
 }
 
-/// The bytes of a command after its tag. A layout never changes: a new one takes a new tag.
+/// The bytes of a command after its tag, or of a part of a command. A layout never changes: a new
+/// one takes a new tag.
+///
+/// [`layout!`](super::layout) implements it. Only an irregular layout is written by hand.
 pub(crate) trait Encoding: Sized {
     /// The type has several tags, and writes and reads the tag itself.
     const HAS_TAGS: bool = false;
+
+    /// No value is encoded in fewer bytes. This caps the capacity of a list.
+    const MIN_BYTES: usize = 1;
 
     /// Writes everything but [`Encoding::messages`].
     fn encode(&self, out: &mut BytesMut);
@@ -75,6 +81,41 @@ pub(crate) trait Encoding: Sized {
     /// About how many messages the command touches, which decides when the store is flushed.
     fn work(&self) -> usize {
         1
+    }
+
+    /// Encodes a value without messages, for the store or the digest.
+    fn to_bytes(&self) -> BytesMut {
+        let mut bytes = BytesMut::new();
+        self.encode(&mut bytes);
+        bytes
+    }
+
+    /// Decodes the one value that fills `bytes`.
+    fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        let mut input = Input(bytes);
+        let value = Self::decode(&mut input)?;
+        input.end(value)
+    }
+}
+
+impl<T: Encoding> Encoding for Box<T> {
+    const HAS_TAGS: bool = T::HAS_TAGS;
+    const MIN_BYTES: usize = T::MIN_BYTES;
+
+    fn encode(&self, out: &mut BytesMut) {
+        T::encode(self, out);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        T::decode(input).map(Box::new)
+    }
+
+    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        T::messages(self)
+    }
+
+    fn work(&self) -> usize {
+        T::work(self)
     }
 }
 

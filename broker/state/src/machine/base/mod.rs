@@ -2,6 +2,7 @@
 
 pub mod codec;
 pub(crate) mod core;
+pub(crate) mod fields;
 pub mod hasher;
 pub mod keys;
 pub mod level;
@@ -12,6 +13,7 @@ pub mod trace;
 
 pub(crate) use codec::{DecodeError, Encoding, Input};
 pub(crate) use core::{ApplyContext, Core};
+pub(crate) use fields::{Field, layout};
 pub(crate) use hasher::{Digest, DigestHasher};
 pub(crate) use keys::frontier::Frontier;
 pub use outcome::Outcome;

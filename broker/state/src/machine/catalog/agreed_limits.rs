@@ -7,16 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{BufMut, BytesMut};
-
 use super::Catalog;
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{Core, DecodeError, Effect, Encoding, Input, Outcome};
+use crate::machine::base::{Core, Effect, Encoding, Outcome, layout};
 use crate::store::{self, Family, Kv, corrupt, prefix};
 
 const KEY: [u8; 1] = [prefix::AGREED_LIMITS];
-/// The encoded size of a limit with an empty key.
-const MIN_LIMIT_BYTES: usize = 11;
 
 /// The record, and the command that replaces it. Keys and values are opaque to the state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -27,6 +22,8 @@ pub struct AgreedLimits {
     pub limits: BTreeMap<String, AgreedLimit>,
 }
 
+layout!(struct AgreedLimits { voter, limits as "key" });
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AgreedLimit {
     pub value: u64,
@@ -35,18 +32,13 @@ pub struct AgreedLimit {
     pub inherited_at: Option<u64>,
 }
 
+layout!(struct AgreedLimit { value, inherited_at as "inherited" });
+
 impl AgreedLimits {
     pub(super) fn load(kv: &dyn Kv) -> Result<Option<Self>, store::Error> {
         let Some(value) = kv.get(Family::State, &KEY)? else { return Ok(None) };
-        let mut input = Input(value.into());
-        let decoded = Self::decode(&mut input).and_then(|limits| input.end(limits));
+        let decoded = Self::from_bytes(value.into());
         decoded.map(Some).map_err(|_| corrupt("agreed limits", "value is not readable", &KEY))
-    }
-
-    pub(crate) fn to_bytes(&self) -> BytesMut {
-        let mut bytes = BytesMut::new();
-        self.encode(&mut bytes);
-        bytes
     }
 }
 
@@ -66,32 +58,6 @@ impl Catalog {
             limit.inherited_at = Some(self.live_setting_version(key));
         }
         let _done = self.put_agreed_limits(core, agreed);
-    }
-}
-
-impl Encoding for AgreedLimits {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u64(self.voter);
-        out.put_u16(count_u16(self.limits.len()));
-        for (key, limit) in &self.limits {
-            text(out, key);
-            out.put_u64(limit.value);
-            out.put_u8(limit.inherited_at.is_some().into());
-            if let Some(version) = limit.inherited_at {
-                out.put_u64(version);
-            }
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let voter = input.u64()?;
-        let limits = input.list(MIN_LIMIT_BYTES, |input| {
-            let key = input.text("key")?;
-            let value = input.u64()?;
-            let inherited_at = input.flag("inherited")?.then(|| input.u64()).transpose()?;
-            Ok((key, AgreedLimit { value, inherited_at }))
-        })?;
-        Ok(Self { voter, limits: limits.into_iter().collect() })
     }
 }
 

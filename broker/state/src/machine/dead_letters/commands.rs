@@ -1,14 +1,13 @@
 //! The commands of dead letters and retries, and their encoding.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use proto::{BrokerName, ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
-use crate::machine::queues::commands::{put_dedupe_and_keys, put_message_header};
+use crate::machine::base::fields::short_list;
+use crate::machine::base::layout;
+use crate::machine::queues::commands::last_message;
 use crate::machine::queues::{NewMessage, Retry};
 use crate::machine::subscriptions::Handle;
-use crate::machine::subscriptions::commands::handle;
 
 /// Moves a message to the consumer group's dead-letter queue at the consumer's request. Returns
 /// `Outcome::DeadLettered`.
@@ -19,21 +18,7 @@ pub struct DeadLetter {
     pub handle: Handle,
 }
 
-impl Encoding for DeadLetter {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        handle(out, &self.handle);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            handle: input.handle()?,
-        })
-    }
-}
+layout!(struct DeadLetter { group, topic, handle });
 
 /// Moves messages whose last attempt has timed out to the dead-letter queue; other handles are
 /// ignored. Returns `Outcome::Done`.
@@ -44,20 +29,7 @@ pub struct DeadLetterExpired {
     pub handles: Vec<Handle>,
 }
 
-impl Encoding for DeadLetterExpired {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u16(count_u16(self.handles.len()));
-        self.handles.iter().for_each(|one| handle(out, one));
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let group = input.name("consumer group")?;
-        let topic = input.name("topic")?;
-        Ok(Self { group, topic, handles: input.list(20, Input::handle)? })
-    }
-}
+layout!(struct DeadLetterExpired { group, topic, handles });
 
 /// Returns dead letters to their original queues, in order and once each. Returns
 /// `Outcome::Redriven`.
@@ -73,23 +45,7 @@ pub struct Redrive {
     pub count: u32,
 }
 
-impl Encoding for Redrive {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u64(self.from.0);
-        out.put_u32(self.count);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            topic: input.name("topic")?,
-            queue: input.queue()?,
-            from: input.offset()?,
-            count: input.u32()?,
-        })
-    }
-}
+layout!(struct Redrive { topic, queue, from, count });
 
 /// A [`Redrive`] whose messages only `group` receives.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,16 +54,7 @@ pub struct RedriveToGroup {
     pub redrive: Redrive,
 }
 
-impl Encoding for RedriveToGroup {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        self.redrive.encode(out);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { group: input.name("consumer group")?, redrive: Redrive::decode(input)? })
-    }
-}
+layout!(struct RedriveToGroup { group, redrive });
 
 /// Returns chosen dead letters to their queues, for `group` alone. Skips those that were resent or
 /// redriven, or have expired. Returns `Outcome::Redriven`.
@@ -117,17 +64,7 @@ pub struct ResendDeadLetters {
     pub offsets: Vec<QueueOffset>,
 }
 
-impl Encoding for ResendDeadLetters {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        out.put_u16(count_u16(self.offsets.len()));
-        self.offsets.iter().for_each(|offset| out.put_u64(offset.0));
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { group: input.name("consumer group")?, offsets: input.list(8, Input::offset)? })
-    }
-}
+layout!(struct ResendDeadLetters { group, offsets });
 
 /// The queue of a dead-letter topic that receives the dead letters of a broker group.
 pub const DEAD_LETTER_QUEUE: QueueId = QueueId(0);
@@ -169,25 +106,8 @@ pub struct AppendDeadLetter {
     pub message: NewMessage,
 }
 
-impl Encoding for AppendDeadLetter {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u32(self.attempts);
-        put_message_header(out, &self.message);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let group = input.name("consumer group")?;
-        let topic = input.name("topic")?;
-        let queue = input.queue()?;
-        let attempts = input.u32()?;
-        let len = input.u32()?;
-        let header = input.message_header()?;
-        let message = NewMessage { bytes: input.take(len as usize)?, ..header };
-        Ok(Self { group, topic, queue, attempts, message })
-    }
+layout! {
+    struct AppendDeadLetter { group, topic, queue, attempts, message with last_message }
 
     fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
         std::iter::once(&self.message.bytes)
@@ -212,36 +132,24 @@ pub struct SendBack {
     pub key_hashes: Vec<u64>,
 }
 
+layout! {
+    struct SendBack {
+        group,
+        topic,
+        queue,
+        offset,
+        delay_ms as "delay",
+        retry,
+        dedupe,
+        key_hashes with short_list,
+    }
+}
+
+layout!(struct Retry { reconsume_times, origin_id });
+
 impl SendBack {
     /// The queue of a retry topic that receives the retries.
     pub const QUEUE: QueueId = QueueId(0);
-}
-
-impl Encoding for SendBack {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u64(self.offset.0);
-        out.put_u8(self.delay_ms.is_some().into());
-        if let Some(ms) = self.delay_ms {
-            out.put_u64(ms);
-        }
-        out.put_u32(self.retry.reconsume_times);
-        text(out, self.retry.origin_id.as_str());
-        put_dedupe_and_keys(out, self.dedupe, &self.key_hashes);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let group = input.name("consumer group")?;
-        let topic = input.name("topic")?;
-        let queue = input.queue()?;
-        let offset = input.offset()?;
-        let delay_ms = input.flag("delay")?.then(|| input.u64()).transpose()?;
-        let retry = Retry { reconsume_times: input.u32()?, origin_id: input.name("message id")? };
-        let (dedupe, key_hashes) = input.dedupe_and_keys()?;
-        Ok(Self { group, topic, queue, offset, delay_ms, retry, dedupe, key_hashes })
-    }
 }
 
 /// Moves entries of a consumer group's retry topic to the topics that they came from, for that
@@ -255,6 +163,8 @@ pub struct MoveRetries {
     pub retries: Vec<MovedRetry>,
 }
 
+layout!(struct MoveRetries { group, from, retries });
+
 /// The destination of a retry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MovedRetry {
@@ -264,28 +174,4 @@ pub struct MovedRetry {
     pub attempts: u32,
 }
 
-impl Encoding for MoveRetries {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        out.put_u64(self.from.0);
-        out.put_u16(count_u16(self.retries.len()));
-        for retry in &self.retries {
-            text(out, retry.topic.as_str());
-            out.put_u32(retry.queue.0);
-            out.put_u32(retry.attempts);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let group = input.name("consumer group")?;
-        let from = input.offset()?;
-        let retries = input.list(11, |input| {
-            Ok(MovedRetry {
-                topic: input.name("topic")?,
-                queue: input.queue()?,
-                attempts: input.u32()?,
-            })
-        })?;
-        Ok(Self { group, from, retries })
-    }
-}
+layout!(struct MovedRetry { topic, queue, attempts });

@@ -1,11 +1,9 @@
 //! `ResendMessage`: delivers a stored message again, to one consumer group.
 
-use bytes::{BufMut, BytesMut};
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, lite::is_lite};
 
 use super::{DeadLetterApplier, keys::exclusive::Recipient};
-use crate::machine::base::codec::text;
-use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome, Rejection};
+use crate::machine::base::{ApplyContext, Outcome, Rejection, layout};
 use crate::machine::queues::{Entry, QueueEntry};
 use crate::store;
 
@@ -18,23 +16,7 @@ pub struct ResendMessage {
     pub offset: QueueOffset,
 }
 
-impl Encoding for ResendMessage {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u64(self.offset.0);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            queue: input.queue()?,
-            offset: input.offset()?,
-        })
-    }
-}
+layout!(struct ResendMessage { group, topic, queue, offset });
 
 impl DeadLetterApplier<'_> {
     pub(crate) fn resend_message(

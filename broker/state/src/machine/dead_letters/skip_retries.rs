@@ -2,12 +2,10 @@
 //!
 //! The retries of all topics share one queue, so an offset cannot skip those of one topic.
 
-use bytes::{BufMut, BytesMut};
 use proto::{ConsumerGroup, QueueId, QueueOffset, remoting};
 
 use super::{DeadLetterApplier, SendBack};
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input, Outcome, Rejection};
+use crate::machine::base::{Outcome, Rejection, layout};
 use crate::machine::subscriptions::keys::progress;
 
 const QUEUE: QueueId = SendBack::QUEUE;
@@ -20,16 +18,8 @@ pub struct SkipRetries {
     pub offsets: Vec<QueueOffset>,
 }
 
-impl Encoding for SkipRetries {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        out.put_u16(count_u16(self.offsets.len()));
-        self.offsets.iter().for_each(|offset| out.put_u64(offset.0));
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { group: input.name("consumer group")?, offsets: input.list(8, Input::offset)? })
-    }
+layout! {
+    struct SkipRetries { group, offsets }
 
     fn work(&self) -> usize {
         self.offsets.len()

@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use commitlog::position::LogOffset;
 
 use super::{DeadLetter, DeadLetterApplier, DeadLetterExpired, ResendMessage, SendBack};
-use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome};
+use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome, layout};
 use crate::machine::queues::{EntryKey, QueueEntry};
 use crate::store::{self, TopicId};
 
@@ -29,18 +29,19 @@ pub enum FailureCommand {
     Resend(ResendMessage),
 }
 
-impl Encoding for Box<WithMessage> {
+layout! {
+    enum FailureCommand as "command" {
+        0 => DeadLetter(command),
+        1 => Expired(command),
+        2 => SendBack(command),
+        3 => Resend(command),
+    }
+}
+
+impl Encoding for WithMessage {
     fn encode(&self, out: &mut BytesMut) {
-        fn put(out: &mut BytesMut, kind: u8, command: &impl Encoding) {
-            out.put_u8(kind);
-            command.encode(out);
-        }
-        match &self.command {
-            FailureCommand::DeadLetter(command) => put(out, 0, command),
-            FailureCommand::Expired(command) => put(out, 1, command),
-            FailureCommand::SendBack(command) => put(out, 2, command),
-            FailureCommand::Resend(command) => put(out, 3, command),
-        }
+        self.command.encode(out);
+
         let (topic, queue, offset) = self.entry;
         out.put_u32(topic.0);
         out.put_u32(queue.0);
@@ -50,17 +51,11 @@ impl Encoding for Box<WithMessage> {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let command = match input.u8()? {
-            0 => FailureCommand::DeadLetter(DeadLetter::decode(input)?),
-            1 => FailureCommand::Expired(DeadLetterExpired::decode(input)?),
-            2 => FailureCommand::SendBack(SendBack::decode(input)?),
-            3 => FailureCommand::Resend(ResendMessage::decode(input)?),
-            value => return Err(DecodeError::UnknownValue { field: "command", value }),
-        };
+        let command = FailureCommand::decode(input)?;
         let entry = (TopicId(input.u32()?), input.queue()?, input.offset()?);
         let tag_hash = input.u64()?;
         let len = input.u32()?;
-        Ok(Box::new(WithMessage { command, entry, tag_hash, bytes: input.take(len as usize)? }))
+        Ok(Self { command, entry, tag_hash, bytes: input.take(len as usize)? })
     }
 
     fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {

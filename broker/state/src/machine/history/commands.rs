@@ -2,11 +2,9 @@
 
 use std::ops::Range;
 
-use bytes::{BufMut, BytesMut};
 use commitlog::position::LogOffset;
 
-use crate::machine::base::codec::count_u16;
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::layout;
 
 /// Makes the next entry with commands the first of a new history. Returns `Done`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -15,24 +13,11 @@ pub struct EndHistory {
     pub lost: Vec<Range<LogOffset>>,
 }
 
+layout!(struct EndHistory { lost });
+layout!(struct Range<LogOffset> { start, end });
+
 impl EndHistory {
     pub const MAX_RANGES: usize = 4096;
-}
-
-impl Encoding for EndHistory {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u16(count_u16(self.lost.len()));
-        for range in &self.lost {
-            out.put_u64(range.start.0);
-            out.put_u64(range.end.0);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            lost: input.list(16, |input| Ok(LogOffset(input.u64()?)..LogOffset(input.u64()?)))?,
-        })
-    }
 }
 
 #[cfg(test)]

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
-use crate::machine::base::{DecodeError, Encoding, Input, Outcome, codec, level};
+use crate::machine::base::{Outcome, layout, level};
 use crate::machine::offsets::admissions::ReaderKey;
 use crate::machine::offsets::forks::QueueEnds;
 use crate::machine::offsets::former_readers::FormerReaders;
@@ -23,16 +22,7 @@ pub struct AdmitReader {
     pub fork: Timestamp,
 }
 
-impl Encoding for AdmitReader {
-    fn encode(&self, out: &mut BytesMut) {
-        self.reader.encode(out);
-        out.put_u64(self.fork.0);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { reader: ReaderKey::decode(input)?, fork: Timestamp(input.u64()?) })
-    }
-}
+layout!(struct AdmitReader { reader, fork });
 
 /// Follows the deletion of a topic, with the readers that the leader knew. Returns `Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,34 +32,14 @@ pub struct PutFormerReaders {
     pub readers: FormerReaders,
 }
 
-impl Encoding for PutFormerReaders {
-    fn encode(&self, out: &mut BytesMut) {
-        codec::text(out, self.topic.as_str());
-        out.put_u64(self.deleted_at.0);
-        self.readers.encode(out);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            topic: input.name("topic")?,
-            deleted_at: Timestamp(input.u64()?),
-            readers: FormerReaders::decode(input)?,
-        })
-    }
-}
+layout!(struct PutFormerReaders { topic, deleted_at, readers });
 
 /// Follows `EndHistory` when a failover is called off. The other history left this one at an earlier
 /// point, which is unknown. No leader proposes it. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ResumeHistory;
 
-impl Encoding for ResumeHistory {
-    fn encode(&self, _out: &mut BytesMut) {}
-
-    fn decode(_input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self)
-    }
-}
+layout! { struct ResumeHistory {} }
 
 impl State {
     pub(crate) fn resume_history(&mut self, _: ResumeHistory) -> Outcome {

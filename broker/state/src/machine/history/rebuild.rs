@@ -1,10 +1,8 @@
 //! The commands with which a restore rebuilds topics from tiered objects. No leader proposes them.
 
-use bytes::{BufMut, BytesMut};
 use proto::{QueueId, QueueOffset};
 
-use crate::machine::base::codec::count_u16;
-use crate::machine::base::{DecodeError, Encoding, Input, Outcome, Rejection};
+use crate::machine::base::{Outcome, Rejection, layout};
 use crate::machine::catalog::PutTopic;
 use crate::machine::state::State;
 use crate::machine::tier::{Object, ObjectId, ObjectRecord};
@@ -23,22 +21,7 @@ pub struct RebuildTopic {
     pub starts: Vec<u64>,
 }
 
-impl Encoding for RebuildTopic {
-    fn encode(&self, out: &mut BytesMut) {
-        self.put.encode(out);
-        self.first.encode(out);
-        out.put_u16(count_u16(self.starts.len()));
-        self.starts.iter().for_each(|start| out.put_u64(*start));
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            put: PutTopic::decode(input)?,
-            first: ObjectId::decode(input)?,
-            starts: input.list(8, Input::u64)?,
-        })
-    }
-}
+layout!(struct RebuildTopic { put, first, starts });
 
 const INVALID: Outcome = Outcome::Rejected(Rejection::StaleVersion { current: 0 });
 

@@ -4,10 +4,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use proto::lite::LiteTopic;
 use proto::{ClientId, ConsumerGroup, InvalidName, NameKind, QueueId, Timestamp, Topic};
 
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::codec::text;
+use crate::machine::base::{DecodeError, Encoding, Field, Input, layout};
 use crate::machine::catalog::Attributes;
-use crate::machine::catalog::commands::attributes::encode_attributes;
 use crate::machine::queues::Append;
 use crate::machine::subscriptions::ChangeInvisible;
 
@@ -40,6 +39,8 @@ pub struct SyncLite {
     /// At most [`proto::lite::MAX_CLIENT_QUOTA`].
     pub lite_topics: Vec<LiteTopic>,
 }
+
+layout!(struct SyncLite { group, topic, client, action, lite_topics });
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LiteAction {
@@ -83,17 +84,19 @@ impl Encoding for LiteCommand {
         match self {
             Self::Append { lite_topic, append } => {
                 out.put_u8(tag::APPEND_LITE);
-                text(out, lite_topic.as_str());
+                lite_topic.encode(out);
                 out.put_u8(tag::APPEND);
                 append.encode(out);
             }
-            Self::Sync(c) => sync(out, c),
+            Self::Sync(c) => {
+                out.put_u8(tag::SYNC_LITE);
+                c.encode(out);
+            }
             Self::Expire { topic, queues, idle_before } => {
                 out.put_u8(tag::EXPIRE_LITE);
                 text(out, topic.as_str());
                 out.put_u64(idle_before.0);
-                out.put_u16(count_u16(queues.len()));
-                queues.iter().for_each(|queue| out.put_u32(queue.0));
+                queues.encode_field(out);
             }
             Self::Suspend(c) => {
                 out.put_u8(tag::SUSPEND);
@@ -102,7 +105,8 @@ impl Encoding for LiteCommand {
             }
             Self::PutAttributes { version, attributes } => {
                 out.put_u8(tag::PUT_ATTRIBUTES);
-                encode_attributes(out, *version, attributes);
+                out.put_u64(*version);
+                attributes.encode(out);
             }
         }
     }
@@ -110,23 +114,24 @@ impl Encoding for LiteCommand {
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
         Ok(match input.u8()? {
             tag::APPEND_LITE => {
-                let lite_topic = input.lite_topic()?;
+                let lite_topic = LiteTopic::decode(input)?;
                 input.inner_tag(tag::APPEND)?;
                 Self::Append { lite_topic, append: Append::decode(input)? }
             }
-            tag::SYNC_LITE => Self::Sync(input.sync_lite()?),
+            tag::SYNC_LITE => Self::Sync(SyncLite::decode(input)?),
             tag::EXPIRE_LITE => Self::Expire {
                 topic: input.name("topic")?,
                 idle_before: Timestamp(input.u64()?),
-                queues: input.list(4, Input::queue)?,
+                queues: input.field("queues")?,
             },
             tag::SUSPEND => {
                 input.inner_tag(tag::CHANGE_INVISIBLE)?;
                 Self::Suspend(ChangeInvisible::decode(input)?)
             }
-            tag::PUT_ATTRIBUTES => {
-                Self::PutAttributes { version: input.u64()?, attributes: input.attributes()? }
-            }
+            tag::PUT_ATTRIBUTES => Self::PutAttributes {
+                version: input.u64()?,
+                attributes: Attributes::decode(input)?,
+            },
             tag => return Err(DecodeError::UnknownTag { tag }),
         })
     }
@@ -148,24 +153,46 @@ impl Encoding for LiteCommand {
     }
 }
 
-fn sync(out: &mut BytesMut, c: &SyncLite) {
-    out.put_u8(tag::SYNC_LITE);
-    text(out, c.group.as_str());
-    text(out, c.topic.as_str());
-    text(out, c.client.as_str());
-    let (action, argument) = match c.action {
-        LiteAction::Add(LiteStart::Committed) => (0, 0),
-        LiteAction::Add(LiteStart::Offset(offset)) => (1, offset),
-        LiteAction::Add(LiteStart::Back(count)) => (2, count),
-        LiteAction::Add(LiteStart::Time(time)) => (3, time.0),
-        LiteAction::Remove => (4, 0),
-        LiteAction::Replace => (5, 0),
-        LiteAction::Clear => (6, 0),
-    };
-    out.put_u8(action);
-    out.put_u64(argument);
-    out.put_u16(count_u16(c.lite_topics.len()));
-    c.lite_topics.iter().for_each(|name| text(out, name.as_str()));
+impl Encoding for LiteAction {
+    fn encode(&self, out: &mut BytesMut) {
+        let (action, argument) = match *self {
+            Self::Add(LiteStart::Committed) => (0, 0),
+            Self::Add(LiteStart::Offset(offset)) => (1, offset),
+            Self::Add(LiteStart::Back(count)) => (2, count),
+            Self::Add(LiteStart::Time(time)) => (3, time.0),
+            Self::Remove => (4, 0),
+            Self::Replace => (5, 0),
+            Self::Clear => (6, 0),
+        };
+        out.put_u8(action);
+        out.put_u64(argument);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(match (input.u8()?, input.u64()?) {
+            (0, 0) => Self::Add(LiteStart::Committed),
+            (1, offset) => Self::Add(LiteStart::Offset(offset)),
+            (2, count) => Self::Add(LiteStart::Back(count)),
+            (3, time) => Self::Add(LiteStart::Time(Timestamp(time))),
+            (4, 0) => Self::Remove,
+            (5, 0) => Self::Replace,
+            (6, 0) => Self::Clear,
+            (value, _) => return Err(DecodeError::UnknownValue { field: "action", value }),
+        })
+    }
+}
+
+impl Encoding for LiteTopic {
+    const MIN_BYTES: usize = 3;
+
+    fn encode(&self, out: &mut BytesMut) {
+        text(out, self.as_str());
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let name = input.text("lite topic")?.parse();
+        Ok(name.map_err(|flaw| InvalidName { word: NameKind::Topic, flaw })?)
+    }
 }
 
 impl Input {
@@ -174,27 +201,5 @@ impl Input {
             value if value == expected => Ok(()),
             value => Err(DecodeError::UnknownValue { field: "inner command", value }),
         }
-    }
-
-    fn lite_topic(&mut self) -> Result<LiteTopic, DecodeError> {
-        let name = self.text("lite topic")?.parse();
-        Ok(name.map_err(|flaw| InvalidName { word: NameKind::Topic, flaw })?)
-    }
-
-    fn sync_lite(&mut self) -> Result<SyncLite, DecodeError> {
-        let group = self.name("consumer group")?;
-        let topic = self.name("topic")?;
-        let client = self.name("client id")?;
-        let action = match (self.u8()?, self.u64()?) {
-            (0, 0) => LiteAction::Add(LiteStart::Committed),
-            (1, offset) => LiteAction::Add(LiteStart::Offset(offset)),
-            (2, count) => LiteAction::Add(LiteStart::Back(count)),
-            (3, time) => LiteAction::Add(LiteStart::Time(Timestamp(time))),
-            (4, 0) => LiteAction::Remove,
-            (5, 0) => LiteAction::Replace,
-            (6, 0) => LiteAction::Clear,
-            (value, _) => return Err(DecodeError::UnknownValue { field: "action", value }),
-        };
-        Ok(SyncLite { group, topic, client, action, lite_topics: self.list(3, Self::lite_topic)? })
     }
 }

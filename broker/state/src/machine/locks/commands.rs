@@ -1,10 +1,8 @@
 //! The commands that lock and unlock queues, and their encoding.
 
-use bytes::{BufMut, BytesMut};
 use proto::{ClientId, ConsumerGroup, Queue};
 
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::layout;
 
 /// Queues that a client locks or unlocks for its consumer group. Both commands return
 /// `Outcome::Done`; read the state to learn which locks the client holds.
@@ -19,31 +17,17 @@ pub struct QueueLocks {
     pub queues: Vec<Queue>,
 }
 
-impl QueueLocks {
-    /// Maximum number of queues in one command.
-    pub const MAX_QUEUES: usize = 8192;
-}
-
-impl Encoding for QueueLocks {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.client.as_str());
-        out.put_u16(count_u16(self.queues.len()));
-        for queue in &self.queues {
-            text(out, queue.topic.as_str());
-            out.put_u32(queue.id.0);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            client: input.name("client id")?,
-            queues: input.list(7, |i| Ok(Queue { topic: i.name("topic")?, id: i.queue()? }))?,
-        })
-    }
+layout! {
+    struct QueueLocks { group, client, queues }
 
     fn work(&self) -> usize {
         self.queues.len()
     }
+}
+
+layout!(struct Queue { topic, id });
+
+impl QueueLocks {
+    /// Maximum number of queues in one command.
+    pub const MAX_QUEUES: usize = 8192;
 }

@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use proto::{QueueId, Timestamp};
 
 use super::forks::FORK_LIFETIME;
-use crate::machine::base::{DecodeError, DigestHasher, Input};
+use crate::machine::base::{DecodeError, DigestHasher, Encoding, Input, layout};
 use crate::store::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
 /// Beyond this many admissions, the oldest is forgotten, and its reader may be sent back once more.
@@ -35,28 +35,12 @@ pub struct ReaderKey {
     pub id: u64,
 }
 
+layout!(struct ReaderKey { topic, queue, group, is_client as "kind of reader", id });
+
 impl ReaderKey {
     /// The key that is admitted with every reader of the consumer group.
     pub fn of_whole_group(self) -> Self {
         Self { is_client: false, id: 0, ..self }
-    }
-
-    pub(crate) fn encode(&self, out: &mut BytesMut) {
-        out.put_u32(self.topic.0);
-        out.put_u32(self.queue.0);
-        out.put_u64(self.group);
-        out.put_u8(self.is_client.into());
-        out.put_u64(self.id);
-    }
-
-    pub(crate) fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            topic: TopicId(input.u32()?),
-            queue: QueueId(input.u32()?),
-            group: input.u64()?,
-            is_client: input.flag("kind of reader")?,
-            id: input.u64()?,
-        })
     }
 
     fn stored(&self) -> BytesMut {

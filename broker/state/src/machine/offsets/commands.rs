@@ -1,10 +1,8 @@
 //! Commands that commit and reset consumer offsets.
 
-use bytes::{BufMut, BytesMut};
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::layout;
 
 /// Marks all messages of a queue below `offset` as consumed by the group. Returns
 /// `Outcome::OffsetCommitted`.
@@ -20,6 +18,8 @@ pub struct CommitOffset {
     pub offset: QueueOffset,
 }
 
+layout!(struct CommitOffset { group, topic, queue, offset });
+
 /// Moves a consumer group's offsets in queues of a topic, forward or back, atomically. Returns
 /// `Outcome::OffsetsReset`.
 ///
@@ -32,6 +32,14 @@ pub struct ResetOffsets {
     pub topic: Topic,
     /// At most [`ResetOffsets::MAX_QUEUES`].
     pub queues: Vec<(QueueId, ResetTo)>,
+}
+
+layout! {
+    struct ResetOffsets { group, topic, queues }
+
+    fn work(&self) -> usize {
+        self.queues.len()
+    }
 }
 
 impl ResetOffsets {
@@ -50,6 +58,14 @@ pub enum ResetTo {
     Offset(QueueOffset),
 }
 
+layout! {
+    enum ResetTo as "reset_to" {
+        0 => Begin,
+        1 => End,
+        2 => Offset(offset),
+    }
+}
+
 /// Records that the group has pulled from a reset's offset, so commits are accepted again. Returns
 /// `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,87 +77,4 @@ pub struct FollowReset {
     pub reset: u64,
 }
 
-/// Tags of the [`ResetTo`] variants. Persisted.
-mod to {
-    pub(crate) const BEGIN: u8 = 0;
-    pub(crate) const END: u8 = 1;
-    pub(crate) const OFFSET: u8 = 2;
-}
-
-impl Encoding for CommitOffset {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u64(self.offset.0);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            queue: input.queue()?,
-            offset: input.offset()?,
-        })
-    }
-}
-
-impl Encoding for ResetOffsets {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u16(count_u16(self.queues.len()));
-        for (queue, reset_to) in &self.queues {
-            out.put_u32(queue.0);
-            match reset_to {
-                ResetTo::Begin => out.put_u8(to::BEGIN),
-                ResetTo::End => out.put_u8(to::END),
-                ResetTo::Offset(offset) => {
-                    out.put_u8(to::OFFSET);
-                    out.put_u64(offset.0);
-                }
-            }
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            queues: input.list(5, |i| Ok((i.queue()?, i.reset_to()?)))?,
-        })
-    }
-
-    fn work(&self) -> usize {
-        self.queues.len()
-    }
-}
-
-impl Encoding for FollowReset {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u64(self.reset);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            queue: input.queue()?,
-            reset: input.u64()?,
-        })
-    }
-}
-
-impl Input {
-    fn reset_to(&mut self) -> Result<ResetTo, DecodeError> {
-        Ok(match self.u8()? {
-            to::BEGIN => ResetTo::Begin,
-            to::END => ResetTo::End,
-            to::OFFSET => ResetTo::Offset(QueueOffset(self.u64()?)),
-            value => return Err(DecodeError::UnknownValue { field: "reset_to", value }),
-        })
-    }
-}
+layout!(struct FollowReset { group, topic, queue, reset });

@@ -15,11 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::former_readers::FormerReaders;
-use crate::machine::base::{DigestHasher, Input};
+use crate::machine::base::{DigestHasher, Encoding};
 use crate::store::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
 /// How long a consumer may be away, and still be found to have an offset from before a fork.
@@ -112,12 +112,11 @@ impl Forks {
 
     fn read_former_readers(&mut self, name: &[u8], value: &[u8]) -> Option<()> {
         let topic: Topic = str::from_utf8(name).ok()?.parse().ok()?;
-        let mut input = Input(Bytes::copy_from_slice(value));
-        let readers = FormerReaders::decode(&mut input).ok()?;
+        let readers = FormerReaders::from_bytes(Bytes::copy_from_slice(value)).ok()?;
 
         self.former_reader_count += readers.as_slice().len();
         self.former_readers.insert(topic, readers);
-        input.end(()).ok()
+        Some(())
     }
 
     /// The forks of a queue, oldest first. A queue that a restore did not have counts as restored
@@ -195,7 +194,7 @@ impl Forks {
         }
 
         self.remove_former_readers(batch, &topic);
-        batch.put(Family::State, &former_readers_key(&topic), &encode_readers(&readers));
+        batch.put(Family::State, &former_readers_key(&topic), &readers.to_bytes());
         self.former_reader_count += count;
         self.former_readers.insert(topic, readers);
     }
@@ -249,7 +248,7 @@ impl Forks {
             fold = fold.bytes(topic.as_str().as_bytes()).word(deletion.time.0).word(deletion.end.0);
         }
         for (topic, readers) in &self.former_readers {
-            fold = fold.bytes(topic.as_str().as_bytes()).bytes(&encode_readers(readers));
+            fold = fold.bytes(topic.as_str().as_bytes()).bytes(&readers.to_bytes());
         }
         for (time, ends) in &self.restores {
             fold = fold.word(time.0).bytes(&encode_ends(ends));
@@ -264,12 +263,6 @@ fn deletion_key(topic: &Topic) -> Vec<u8> {
 
 fn former_readers_key(topic: &Topic) -> Vec<u8> {
     [&[prefix::FORMER_READERS], topic.as_str().as_bytes()].concat()
-}
-
-fn encode_readers(readers: &FormerReaders) -> BytesMut {
-    let mut value = BytesMut::new();
-    readers.encode(&mut value);
-    value
 }
 
 fn restore_key(time: Timestamp) -> Vec<u8> {

@@ -1,9 +1,8 @@
 //! The readers that a topic had when it was deleted. Feature level 11.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 
-use crate::machine::base::codec::count_u16;
-use crate::machine::base::{DecodeError, Input};
+use crate::machine::base::{DecodeError, Encoding, Field, Input, layout};
 
 /// A consumer group, or one of its clients. Both are named by their hashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +12,8 @@ pub struct FormerReader {
     pub client: u64,
 }
 
+layout!(struct FormerReader { group, client });
+
 /// A sorted list, without repeats.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FormerReaders(Vec<FormerReader>);
@@ -20,7 +21,6 @@ pub struct FormerReaders(Vec<FormerReader>);
 impl FormerReaders {
     /// Maximum readers of one topic.
     pub const MAX: usize = 4096;
-    const READER_BYTES: usize = 16;
 
     /// `None` if there are more than [`Self::MAX`].
     pub fn new(mut readers: Vec<FormerReader>) -> Option<Self> {
@@ -40,20 +40,15 @@ impl FormerReaders {
     pub fn has_group(&self, group: u64) -> bool {
         self.0.binary_search_by_key(&group, |reader| reader.group).is_ok()
     }
+}
 
-    pub(crate) fn encode(&self, out: &mut BytesMut) {
-        out.put_u16(count_u16(self.0.len()));
-        for reader in &self.0 {
-            out.put_u64(reader.group);
-            out.put_u64(reader.client);
-        }
+impl Encoding for FormerReaders {
+    fn encode(&self, out: &mut BytesMut) {
+        self.0.encode_field(out);
     }
 
-    pub(crate) fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let mut readers = input.list(Self::READER_BYTES, |input| {
-            Ok(FormerReader { group: input.u64()?, client: input.u64()? })
-        })?;
-
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let mut readers: Vec<FormerReader> = input.field("readers")?;
         readers.sort_unstable();
         readers.dedup();
         Ok(Self(readers))

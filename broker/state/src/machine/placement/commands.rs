@@ -3,8 +3,8 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proto::{ConsumerGroup, Timestamp, Topic};
 
-use crate::machine::base::codec::{count_u8, count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::codec::{count_u8, count_u16};
+use crate::machine::base::{DecodeError, Encoding, Input, layout};
 use crate::machine::queues::{Append, AppendManyKeys, NewMessage, SendKey};
 use crate::machine::timers::AppendDelayed;
 use crate::machine::transactions::AppendHalf;
@@ -130,7 +130,7 @@ impl Sends {
     }
 }
 
-impl Encoding for Box<PlacedSend> {
+impl Encoding for PlacedSend {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(self.send.tag());
         out.put_u64(self.topic_version);
@@ -154,7 +154,7 @@ impl Encoding for Box<PlacedSend> {
             Ok(DedupKey { key, body_checksum, message_id: input.take(length.into())? })
         })?;
         let send = Sends::decode(inner, input)?;
-        Ok(Box::new(PlacedSend { topic_version, keys, send }))
+        Ok(Self { topic_version, keys, send })
     }
 
     fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
@@ -192,7 +192,7 @@ pub enum KeyMode {
     StoredElsewhere = 2,
 }
 
-impl Encoding for Box<KeyedSend> {
+impl Encoding for KeyedSend {
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(self.send.tag());
         out.put_u64(self.topic_version);
@@ -218,7 +218,7 @@ impl Encoding for Box<KeyedSend> {
         })?;
         let send = Sends::decode(inner, input)?;
 
-        Ok(Box::new(KeyedSend { topic_version, mode, keys, send }))
+        Ok(Self { topic_version, mode, keys, send })
     }
 
     fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
@@ -238,16 +238,7 @@ pub struct RecordPurge {
     pub before: Timestamp,
 }
 
-impl Encoding for RecordPurge {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u64(self.before.0);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { topic: input.name("topic")?, before: Timestamp(input.u64()?) })
-    }
-}
+layout!(struct RecordPurge { topic, before });
 
 /// Records that all broker groups of a topic have had a placement, so that this one may take the
 /// keys that it gained. Returns `Done`.
@@ -257,16 +248,7 @@ pub struct ConfirmPlacement {
     pub version: u64,
 }
 
-impl Encoding for ConfirmPlacement {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u64(self.version);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { topic: input.name("topic")?, version: input.u64()? })
-    }
-}
+layout!(struct ConfirmPlacement { topic, version });
 
 /// Records that a consumer group has finished the messages of the placements below `version`, in
 /// all broker groups. Returns `Done`.
@@ -279,44 +261,21 @@ pub struct FinishHandover {
     pub reset: u64,
 }
 
-impl Encoding for FinishHandover {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u64(self.version);
-        out.put_u64(self.reset);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            version: input.u64()?,
-            reset: input.u64()?,
-        })
-    }
-}
+layout!(struct FinishHandover { group, topic, version, reset });
 
 /// Removes the keys that have left the deduplication windows of these topics. Returns `Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExpireKeys(pub Vec<Topic>);
 
-impl ExpireKeys {
-    /// Maximum number of topics in one command.
-    pub const MAX_TOPICS: usize = 256;
-}
-
-impl Encoding for ExpireKeys {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u16(count_u16(self.0.len()));
-        self.0.iter().for_each(|topic| text(out, topic.as_str()));
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        input.list(3, |input| input.name("topic")).map(Self)
-    }
+layout! {
+    struct ExpireKeys { 0 }
 
     fn work(&self) -> usize {
         self.0.len()
     }
+}
+
+impl ExpireKeys {
+    /// Maximum number of topics in one command.
+    pub const MAX_TOPICS: usize = 256;
 }

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{BufMut, BytesMut};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::layout;
 
 /// Delivers messages to a client. Returns `Outcome::Popped` with those that were still available.
 ///
@@ -24,49 +22,17 @@ pub struct Pop {
     pub picks: Vec<Pick>,
 }
 
-impl Pop {
-    /// Maximum number of queues in one command.
-    pub const MAX_PICKS: usize = u16::MAX as usize;
-}
-
-impl Encoding for Pop {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        text(out, self.client.as_str());
-        out.put_u8(self.auto_renew.into());
-        out.put_u64(self.invisible_ms);
-        out.put_u16(count_u16(self.picks.len()));
-        for pick in &self.picks {
-            out.put_u32(pick.queue.0);
-            out.put_u64(pick.from.0);
-            out.put_u64(pick.to.0);
-            out.put_u16(count_u16(pick.fresh.len()));
-            for offset in &pick.fresh {
-                out.put_u64(offset.0);
-            }
-            out.put_u16(count_u16(pick.again.len()));
-            for again in &pick.again {
-                out.put_u64(again.offset.0);
-                out.put_u64(again.delivery);
-            }
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            client: input.name("client id")?,
-            auto_renew: input.flag("auto_renew")?,
-            invisible_ms: input.u64()?,
-            picks: input.list(24, Input::pick)?,
-        })
-    }
+layout! {
+    struct Pop { group, topic, client, auto_renew, invisible_ms, picks }
 
     fn work(&self) -> usize {
         self.picks.iter().map(|p| 1 + p.fresh.len() + p.again.len()).sum()
     }
+}
+
+impl Pop {
+    /// Maximum number of queues in one command.
+    pub const MAX_PICKS: usize = u16::MAX as usize;
 }
 
 /// Offsets, by queue.
@@ -80,25 +46,8 @@ pub struct PopInRollout {
     pub set_aside: OffsetsByQueue,
 }
 
-impl Encoding for Box<PopInRollout> {
-    fn encode(&self, out: &mut BytesMut) {
-        self.pop.encode(out);
-
-        out.put_u16(count_u16(self.set_aside.len()));
-        for (queue, offsets) in &self.set_aside {
-            out.put_u32(queue.0);
-            out.put_u16(count_u16(offsets.len()));
-            for offset in offsets {
-                out.put_u64(offset.0);
-            }
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let pop = Pop::decode(input)?;
-        let queues = input.list(6, |input| Ok((input.queue()?, input.list(8, Input::offset)?)))?;
-        Ok(Box::new(PopInRollout { pop, set_aside: queues.into_iter().collect() }))
-    }
+layout! {
+    struct PopInRollout { pop, set_aside }
 
     fn work(&self) -> usize {
         self.pop.work() + self.set_aside.values().map(Vec::len).sum::<usize>()
@@ -121,6 +70,8 @@ pub struct Pick {
     pub again: Vec<Redelivery>,
 }
 
+layout!(struct Pick { queue, from, to, fresh, again });
+
 /// A message to redeliver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Redelivery {
@@ -130,14 +81,4 @@ pub struct Redelivery {
     pub delivery: u64,
 }
 
-impl Input {
-    fn pick(&mut self) -> Result<Pick, DecodeError> {
-        Ok(Pick {
-            queue: self.queue()?,
-            from: self.offset()?,
-            to: self.offset()?,
-            fresh: self.list(8, Self::offset)?,
-            again: self.list(16, |i| Ok(Redelivery { offset: i.offset()?, delivery: i.u64()? }))?,
-        })
-    }
-}
+layout!(struct Redelivery { offset, delivery });

@@ -1,10 +1,8 @@
 //! The command that delivers messages in the order of their message groups.
 
-use bytes::{BufMut, BytesMut};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::layout;
 
 /// Delivers messages in message group order. Returns `Outcome::Popped`, with each message
 /// group's messages in order.
@@ -31,57 +29,17 @@ pub struct PopFifo {
     pub picks: Vec<FifoPick>,
 }
 
-impl PopFifo {
-    /// Maximum number of queues in one command.
-    pub const MAX_PICKS: usize = u16::MAX as usize;
-}
-
-impl Encoding for PopFifo {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        text(out, self.client.as_str());
-        out.put_u8(self.auto_renew.into());
-        out.put_u64(self.invisible_ms);
-        out.put_u8(self.attempt_id.is_some().into());
-        if let Some(attempt) = self.attempt_id {
-            out.put_u64(attempt);
-        }
-        out.put_u16(count_u16(self.picks.len()));
-        for pick in &self.picks {
-            out.put_u32(pick.queue.0);
-            out.put_u64(pick.from.0);
-            out.put_u64(pick.to.0);
-            out.put_u16(count_u16(pick.again.len()));
-            for again in &pick.again {
-                out.put_u64(again.offset.0);
-                out.put_u64(again.delivery);
-                out.put_u64(again.block);
-            }
-            out.put_u16(count_u16(pick.fresh.len()));
-            for fresh in &pick.fresh {
-                out.put_u64(fresh.offset.0);
-                out.put_u64(fresh.block);
-                out.put_u8(fresh.deliver.into());
-            }
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            client: input.name("client id")?,
-            auto_renew: input.flag("auto_renew")?,
-            invisible_ms: input.u64()?,
-            attempt_id: if input.flag("attempt_id")? { Some(input.u64()?) } else { None },
-            picks: input.list(24, Input::fifo_pick)?,
-        })
-    }
+layout! {
+    struct PopFifo { group, topic, client, auto_renew, invisible_ms, attempt_id, picks }
 
     fn work(&self) -> usize {
         self.picks.iter().map(|p| 1 + p.fresh.len() + p.again.len()).sum()
     }
+}
+
+impl PopFifo {
+    /// Maximum number of queues in one command.
+    pub const MAX_PICKS: usize = u16::MAX as usize;
 }
 
 /// The messages that a [`PopFifo`] requests from one queue.
@@ -97,6 +55,8 @@ pub struct FifoPick {
     pub fresh: Vec<FifoFresh>,
 }
 
+layout!(struct FifoPick { queue, from, to, again, fresh });
+
 /// A message to deliver that was delivered or skipped before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FifoRedelivery {
@@ -108,6 +68,8 @@ pub struct FifoRedelivery {
     pub block: u64,
 }
 
+layout!(struct FifoRedelivery { offset, delivery, block });
+
 /// A message that is new to the consumer group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FifoFresh {
@@ -118,20 +80,4 @@ pub struct FifoFresh {
     pub deliver: bool,
 }
 
-impl Input {
-    fn fifo_pick(&mut self) -> Result<FifoPick, DecodeError> {
-        Ok(FifoPick {
-            queue: self.queue()?,
-            from: self.offset()?,
-            to: self.offset()?,
-            again: self.list(24, |i| {
-                Ok(FifoRedelivery { offset: i.offset()?, delivery: i.u64()?, block: i.u64()? })
-            })?,
-            fresh: self.list(17, |i| {
-                let offset = i.offset()?;
-                let block = i.u64()?;
-                Ok(FifoFresh { offset, block, deliver: i.flag("deliver")? })
-            })?,
-        })
-    }
-}
+layout!(struct FifoFresh { offset, block, deliver });

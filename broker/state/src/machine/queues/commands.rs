@@ -1,10 +1,11 @@
 //! The command that appends messages, and its encoding.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use proto::{QueueId, Topic};
 
-use crate::machine::base::codec::{count_u8, count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::codec::{count_u16, text};
+use crate::machine::base::fields::short_list;
+use crate::machine::base::{DecodeError, Encoding, Field, Input};
 
 /// Appends messages to a queue, in order. Returns `Outcome::Appended`.
 ///
@@ -114,31 +115,35 @@ impl NewMessage {
 pub(crate) fn put_message_header(out: &mut BytesMut, message: &NewMessage) {
     out.put_u32(u32::try_from(message.bytes.len()).expect("a message is below 4 GiB"));
     out.put_u64(message.tag_hash);
-    put_dedupe_and_keys(out, message.dedupe, &message.key_hashes);
-}
-
-pub(crate) fn put_dedupe_and_keys(out: &mut BytesMut, dedupe: Option<u128>, key_hashes: &[u64]) {
-    out.put_u8(dedupe.is_some().into());
-    if let Some(key) = dedupe {
-        out.put_u128(key);
-    }
-    out.put_u8(count_u8(key_hashes.len()));
-    for hash in key_hashes {
-        out.put_u64(*hash);
-    }
+    message.dedupe.encode_field(out);
+    short_list::encode(&message.key_hashes, out);
 }
 
 impl Input {
     pub(crate) fn message_header(&mut self) -> Result<NewMessage, DecodeError> {
         let tag_hash = self.u64()?;
-        let (dedupe, key_hashes) = self.dedupe_and_keys()?;
+        let dedupe = self.field("dedupe")?;
+        let key_hashes = short_list::decode(self)?;
         Ok(NewMessage { tag_hash, key_hashes, dedupe, bytes: Bytes::new() })
     }
+}
 
-    pub(crate) fn dedupe_and_keys(&mut self) -> Result<(Option<u128>, Vec<u64>), DecodeError> {
-        let dedupe = if self.flag("dedupe")? { Some(self.0.try_get_u128()?) } else { None };
-        let key_hashes = (0..self.u8()?).map(|_| self.u64()).collect::<Result<_, _>>()?;
-        Ok((dedupe, key_hashes))
+/// The one message of a command, for `with` in a `layout!`. It must be the last field, and
+/// [`Encoding::messages`] must return its bytes.
+pub(crate) mod last_message {
+    use bytes::BytesMut;
+
+    use super::{NewMessage, put_message_header};
+    use crate::machine::base::{DecodeError, Input};
+
+    pub(crate) fn encode(message: &NewMessage, out: &mut BytesMut) {
+        put_message_header(out, message);
+    }
+
+    pub(crate) fn decode(input: &mut Input) -> Result<NewMessage, DecodeError> {
+        let len = input.u32()? as usize;
+        let header = input.message_header()?;
+        Ok(NewMessage { bytes: input.take(len)?, ..header })
     }
 }
 

@@ -2,10 +2,10 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use commitlog::position::LogOffset;
-use proto::{QueueId, QueueOffset, Timestamp, Topic};
+use proto::{QueueId, QueueOffset, Topic};
 
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input, TimerId};
+use crate::machine::base::codec::count_u16;
+use crate::machine::base::{DecodeError, Encoding, Field, Input, TimerId, layout};
 
 /// Rewrites messages at the end of the log, so that their old segments can be deleted. Returns
 /// `Outcome::Carried`.
@@ -50,11 +50,12 @@ pub enum Reference {
     Half(u64),
 }
 
-/// Tags of the [`Reference`] variants. Persisted.
-mod reference {
-    pub(crate) const ENTRY: u8 = 0;
-    pub(crate) const TIMER: u8 = 1;
-    pub(crate) const HALF: u8 = 2;
+layout! {
+    enum Reference as "reference" {
+        0 => Entry { topic, queue, offset },
+        1 => Timer(timer),
+        2 => Half(transaction),
+    }
 }
 
 /// Minimum encoded sizes of a reference and of a message header.
@@ -67,8 +68,7 @@ impl Encoding for Relocate {
         for message in &self.messages {
             out.put_u64(message.from.0);
             out.put_u32(u32::try_from(message.bytes.len()).expect("a message is below 4 GiB"));
-            out.put_u16(count_u16(message.references.len()));
-            message.references.iter().for_each(|one| put_reference(out, one));
+            message.references.encode_field(out);
         }
     }
 
@@ -77,7 +77,7 @@ impl Encoding for Relocate {
         let mut messages = input.list(MESSAGE, |i| {
             let from = LogOffset(i.u64()?);
             lens.push(i.u32()? as usize);
-            let references = i.list(REFERENCE, Input::reference)?;
+            let references = i.list(REFERENCE, Reference::decode)?;
             Ok(RelocatedMessage { from, references, bytes: Bytes::new() })
         })?;
         for (message, len) in messages.iter_mut().zip(lens) {
@@ -95,43 +95,6 @@ impl Encoding for Relocate {
     }
 }
 
-fn put_reference(out: &mut BytesMut, one: &Reference) {
-    match one {
-        Reference::Entry { topic, queue, offset } => {
-            out.put_u8(reference::ENTRY);
-            text(out, topic.as_str());
-            out.put_u32(queue.0);
-            out.put_u64(offset.0);
-        }
-        Reference::Timer(timer) => {
-            out.put_u8(reference::TIMER);
-            out.put_u64(timer.due.0);
-            out.put_u64(timer.number);
-        }
-        Reference::Half(transaction) => {
-            out.put_u8(reference::HALF);
-            out.put_u64(*transaction);
-        }
-    }
-}
-
-impl Input {
-    fn reference(&mut self) -> Result<Reference, DecodeError> {
-        Ok(match self.u8()? {
-            reference::ENTRY => Reference::Entry {
-                topic: self.name("topic")?,
-                queue: self.queue()?,
-                offset: self.offset()?,
-            },
-            reference::TIMER => {
-                Reference::Timer(TimerId { due: Timestamp(self.u64()?), number: self.u64()? })
-            }
-            reference::HALF => Reference::Half(self.u64()?),
-            value => return Err(DecodeError::UnknownValue { field: "reference", value }),
-        })
-    }
-}
-
 /// Expires the messages of a queue below `to`. They are never delivered afterwards, whether or not
 /// they were delivered before. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -141,14 +104,4 @@ pub struct Expire {
     pub to: QueueOffset,
 }
 
-impl Encoding for Expire {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u64(self.to.0);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { topic: input.name("topic")?, queue: input.queue()?, to: input.offset()? })
-    }
-}
+layout!(struct Expire { topic, queue, to });

@@ -1,12 +1,12 @@
 //! The commands of rollouts.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 use proto::v2::FilterExpression;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
-use super::filters::{FilterList, decode_expressions, encode_expressions};
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use super::filters::FilterList;
+use crate::machine::base::codec::text;
+use crate::machine::base::{DecodeError, Encoding, Field, Input, layout};
 
 /// Replaces the recorded filters of a subscription. An empty list ends its rollout. Returns `Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,25 +17,11 @@ pub struct PutFilters {
     pub filters: Vec<FilterExpression>,
 }
 
+layout!(struct PutFilters { group, topic, filters });
+
 impl PutFilters {
     /// A full list may lack filters, so it counts as wanting every message.
     pub const MAX_FILTERS: usize = 8;
-}
-
-impl Encoding for PutFilters {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        encode_expressions(out, &self.filters);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            filters: decode_expressions(input)?,
-        })
-    }
 }
 
 /// Like [`PutFilters`], with the status of each filter and the order. Returns `Done`.
@@ -56,7 +42,7 @@ impl Encoding for PutRollout {
     fn encode(&self, out: &mut BytesMut) {
         text(out, self.group.as_str());
         text(out, self.topic.as_str());
-        encode_expressions(out, &self.list.expressions());
+        self.list.expressions().encode_field(out);
         self.list.encode_statuses(out);
     }
 
@@ -77,47 +63,30 @@ pub struct UpdateSetAside {
     pub offsets: Vec<QueueOffset>,
 }
 
+layout! {
+    struct UpdateSetAside { group, topic, queue, action, offsets }
+
+    fn work(&self) -> usize {
+        self.offsets.len().max(1)
+    }
+}
+
 impl UpdateSetAside {
     pub const MAX_OFFSETS: usize = 1024;
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SetAsideAction {
-    Add = 0,
-    Remove = 1,
+    Add,
+    Remove,
     /// Removes each message that is still set aside, and resends it to the consumer group.
-    Resend = 2,
+    Resend,
 }
 
-impl Encoding for UpdateSetAside {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        out.put_u8(self.action as u8);
-
-        out.put_u16(count_u16(self.offsets.len()));
-        for offset in &self.offsets {
-            out.put_u64(offset.0);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            queue: input.queue()?,
-            action: match input.u8()? {
-                0 => SetAsideAction::Add,
-                1 => SetAsideAction::Remove,
-                2 => SetAsideAction::Resend,
-                value => return Err(DecodeError::UnknownValue { field: "action", value }),
-            },
-            offsets: input.list(8, Input::offset)?,
-        })
-    }
-
-    fn work(&self) -> usize {
-        self.offsets.len().max(1)
+layout! {
+    enum SetAsideAction as "action" {
+        0 => Add,
+        1 => Remove,
+        2 => Resend,
     }
 }

@@ -4,8 +4,8 @@ use bytes::{BufMut, BytesMut};
 use proto::v2::FilterExpression;
 use proto::{Filter, TagFilter};
 
-use crate::machine::base::codec::{count_u16, enum_byte};
-use crate::machine::base::{DecodeError, Input};
+use crate::machine::base::codec::enum_byte;
+use crate::machine::base::{DecodeError, Field, Input};
 
 /// Whether messages are held for a filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,22 +101,21 @@ impl RolloutFilters {
     }
 }
 
-pub(super) fn encode_expressions(out: &mut BytesMut, filters: &[FilterExpression]) {
-    out.put_u16(count_u16(filters.len()));
-    for filter in filters {
-        out.put_u8(enum_byte(filter.r#type));
-        out.put_u32(u32::try_from(filter.expression.len()).expect("filters are bounded"));
-        out.put_slice(filter.expression.as_bytes());
-    }
-}
+impl Field for FilterExpression {
+    const MIN_BYTES: usize = 5;
 
-pub(super) fn decode_expressions(input: &mut Input) -> Result<Vec<FilterExpression>, DecodeError> {
-    input.list(5, |input| {
+    fn encode_field(&self, out: &mut BytesMut) {
+        out.put_u8(enum_byte(self.r#type));
+        out.put_u32(u32::try_from(self.expression.len()).expect("filters are bounded"));
+        out.put_slice(self.expression.as_bytes());
+    }
+
+    fn decode_field(input: &mut Input, _: &'static str) -> Result<Self, DecodeError> {
         let kind = input.u8()?;
         let len = input.u32()?;
         let bytes = input.take(len as usize)?;
         let expression = String::from_utf8(bytes.into())
             .map_err(|_| DecodeError::NotText { field: "filter" })?;
-        Ok(FilterExpression { r#type: kind.into(), expression })
-    })
+        Ok(Self { r#type: kind.into(), expression })
+    }
 }

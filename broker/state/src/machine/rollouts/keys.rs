@@ -15,9 +15,9 @@ use std::ops::ControlFlow;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proto::{ConsumerGroup, QueueId};
 
-use super::filters::{FilterList, decode_expressions, encode_expressions};
+use super::filters::FilterList;
 use super::offset_set::Page;
-use crate::machine::base::Input;
+use crate::machine::base::{Field, Input};
 use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
 pub(super) enum Record {
@@ -38,7 +38,7 @@ pub(super) fn put(batch: &mut Batch, topic: TopicId, group: &ConsumerGroup, reco
     let mut value = BytesMut::new();
     match record {
         Record::Filters(list) => {
-            encode_expressions(&mut value, &list.expressions());
+            list.expressions().encode_field(&mut value);
             if !list.is_plain() {
                 list.encode_statuses(&mut value);
             }
@@ -78,7 +78,7 @@ fn parse(mut key: &[u8], mut value: &[u8]) -> Option<(TopicId, ConsumerGroup, Re
 
     let record = if prefix == prefix::ROLLOUT_FILTERS {
         let mut input = Input(Bytes::copy_from_slice(value));
-        let mut list = FilterList::awaited(decode_expressions(&mut input).ok()?);
+        let mut list = FilterList::awaited(input.field("filters").ok()?);
         if input.0.has_remaining() {
             list.decode_statuses(&mut input).ok()?;
         }

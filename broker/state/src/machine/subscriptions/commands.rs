@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use bytes::{BufMut, BytesMut};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::layout;
 
 /// Identifies one delivery of one message within a consumer group and a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,17 +14,7 @@ pub struct Handle {
     pub delivery: u64,
 }
 
-pub(crate) fn handle(out: &mut BytesMut, h: &Handle) {
-    out.put_u32(h.queue.0);
-    out.put_u64(h.offset.0);
-    out.put_u64(h.delivery);
-}
-
-impl Input {
-    pub(crate) fn handle(&mut self) -> Result<Handle, DecodeError> {
-        Ok(Handle { queue: self.queue()?, offset: self.offset()?, delivery: self.u64()? })
-    }
-}
+layout!(struct Handle { queue, offset, delivery });
 
 /// Acknowledges deliveries, marking the messages as consumed. Returns `Outcome::Acked`, with one
 /// result per handle.
@@ -38,32 +26,17 @@ pub struct Ack {
     pub handles: Vec<Handle>,
 }
 
-impl Ack {
-    /// Maximum number of handles in one command.
-    pub const MAX_HANDLES: usize = u16::MAX as usize;
-}
-
-impl Encoding for Ack {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u16(count_u16(self.handles.len()));
-        for h in &self.handles {
-            handle(out, h);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            handles: input.list(20, Input::handle)?,
-        })
-    }
+layout! {
+    struct Ack { group, topic, handles }
 
     fn work(&self) -> usize {
         self.handles.len()
     }
+}
+
+impl Ack {
+    /// Maximum number of handles in one command.
+    pub const MAX_HANDLES: usize = u16::MAX as usize;
 }
 
 /// Sets one delivery's deadline to `invisible_ms` after log time, and stops its automatic renewal.
@@ -78,23 +51,7 @@ pub struct ChangeInvisible {
     pub invisible_ms: u64,
 }
 
-impl Encoding for ChangeInvisible {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        handle(out, &self.handle);
-        out.put_u64(self.invisible_ms);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            handle: input.handle()?,
-            invisible_ms: input.u64()?,
-        })
-    }
-}
+layout!(struct ChangeInvisible { group, topic, handle, invisible_ms });
 
 /// Extends every auto-renewed delivery of one client in one queue to `invisible_ms` after log time,
 /// but at most to [`proto::limits::AUTO_RENEW_TOTAL`] after it was delivered. Returns
@@ -112,27 +69,7 @@ pub struct Renew {
     pub invisible_ms: u64,
 }
 
-impl Encoding for Renew {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        text(out, self.client.as_str());
-        out.put_u64(self.trusted_since.0);
-        out.put_u64(self.invisible_ms);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            queue: input.queue()?,
-            client: input.name("client id")?,
-            trusted_since: Timestamp(input.u64()?),
-            invisible_ms: input.u64()?,
-        })
-    }
-}
+layout!(struct Renew { group, topic, queue, client, trusted_since, invisible_ms });
 
 /// Releases every auto-renewed delivery of a departed client. Each becomes visible `after_ms` after
 /// log time, or at its deadline if that is earlier. Returns `Outcome::Released`.
@@ -143,21 +80,7 @@ pub struct Release {
     pub after_ms: u64,
 }
 
-impl Encoding for Release {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.client.as_str());
-        text(out, self.group.as_str());
-        out.put_u64(self.after_ms);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            client: input.name("client id")?,
-            group: input.name("consumer group")?,
-            after_ms: input.u64()?,
-        })
-    }
-}
+layout!(struct Release { client, group, after_ms });
 
 /// Requeues the messages of a response that did not reach its client, making them visible
 /// immediately. Returns `Outcome::GivenBack`.
@@ -172,38 +95,17 @@ pub struct Requeue {
     pub deliveries: Vec<RequeuedDelivery>,
 }
 
-impl Requeue {
-    /// Maximum number of deliveries in one command.
-    pub const MAX_DELIVERIES: usize = u16::MAX as usize;
-}
-
-impl Encoding for Requeue {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        out.put_u16(count_u16(self.deliveries.len()));
-        for returned in &self.deliveries {
-            handle(out, &returned.handle);
-            out.put_u64(returned.since.0);
-            out.put_u32(returned.attempt);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            deliveries: input.list(32, |input| {
-                let handle = input.handle()?;
-                let since = Timestamp(input.u64()?);
-                Ok(RequeuedDelivery { handle, since, attempt: input.u32()? })
-            })?,
-        })
-    }
+layout! {
+    struct Requeue { group, topic, deliveries }
 
     fn work(&self) -> usize {
         self.deliveries.len()
     }
+}
+
+impl Requeue {
+    /// Maximum number of deliveries in one command.
+    pub const MAX_DELIVERIES: usize = u16::MAX as usize;
 }
 
 /// A delivery to requeue.
@@ -218,6 +120,8 @@ pub struct RequeuedDelivery {
     pub attempt: u32,
 }
 
+layout!(struct RequeuedDelivery { handle, since, attempt });
+
 /// Extends a client's auto-renewed deliveries that were never renewed, by delivery id. Returns
 /// `Outcome::Renewed`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -231,31 +135,9 @@ pub struct ConfirmDeliveries {
     pub in_use: BTreeSet<u64>,
 }
 
+layout!(struct ConfirmDeliveries { group, topic, client as "client", received, in_use });
+
 impl ConfirmDeliveries {
     /// Maximum ids in each set.
     pub const MAX_IDS: usize = 4096;
-}
-
-impl Encoding for ConfirmDeliveries {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        text(out, self.topic.as_str());
-        text(out, self.client.as_str());
-        for ids in [&self.received, &self.in_use] {
-            out.put_u16(count_u16(ids.len()));
-            for id in ids {
-                out.put_u64(*id);
-            }
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group: input.name("consumer group")?,
-            topic: input.name("topic")?,
-            client: input.name("client")?,
-            received: input.list(8, Input::u64)?.into_iter().collect(),
-            in_use: input.list(8, Input::u64)?.into_iter().collect(),
-        })
-    }
 }

@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use proto::{QueueId, Timestamp, Topic};
 
 use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input, TimerId};
+use crate::machine::base::{DecodeError, Encoding, Input, TimerId, layout};
 use crate::machine::queues::NewMessage;
 use crate::machine::queues::commands::put_message_header;
 
@@ -37,12 +37,22 @@ pub struct Fire {
     pub most: u32,
 }
 
+layout! {
+    struct Fire { most }
+
+    fn work(&self) -> usize {
+        self.most as usize
+    }
+}
+
 /// Cancels a delayed message that has not been delivered yet. Returns `Outcome::Recalled`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recall {
     pub topic: Topic,
     pub timer: TimerId,
 }
+
+layout!(struct Recall { topic, timer });
 
 impl Encoding for AppendDelayed {
     fn encode(&self, out: &mut BytesMut) {
@@ -79,33 +89,5 @@ impl Encoding for AppendDelayed {
 
     fn work(&self) -> usize {
         self.messages.len()
-    }
-}
-
-impl Encoding for Fire {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u32(self.most);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { most: input.u32()? })
-    }
-
-    fn work(&self) -> usize {
-        self.most as usize
-    }
-}
-
-impl Encoding for Recall {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u64(self.timer.due.0);
-        out.put_u64(self.timer.number);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let topic = input.name("topic")?;
-        let timer = TimerId { due: Timestamp(input.u64()?), number: input.u64()? };
-        Ok(Self { topic, timer })
     }
 }

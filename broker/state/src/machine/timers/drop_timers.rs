@@ -1,11 +1,7 @@
 //! `DropTimers`: removes the timers of deleted topics.
 
-use bytes::{BufMut, BytesMut};
-use proto::Timestamp;
-
 use super::TimerApplier;
-use crate::machine::base::codec::count_u16;
-use crate::machine::base::{DecodeError, Encoding, Input, Outcome, TimerId};
+use crate::machine::base::{Outcome, TimerId, layout};
 use crate::store;
 
 /// Removes those of the timers whose topic no longer exists. Returns `Done`.
@@ -14,28 +10,16 @@ pub struct DropTimers {
     pub timers: Vec<TimerId>,
 }
 
-impl DropTimers {
-    pub const MAX_TIMERS: usize = 1024;
-}
-
-impl Encoding for DropTimers {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u16(count_u16(self.timers.len()));
-        for timer in &self.timers {
-            out.put_u64(timer.due.0);
-            out.put_u64(timer.number);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let timers = input
-            .list(16, |item| Ok(TimerId { due: Timestamp(item.u64()?), number: item.u64()? }))?;
-        Ok(Self { timers })
-    }
+layout! {
+    struct DropTimers { timers }
 
     fn work(&self) -> usize {
         self.timers.len()
     }
+}
+
+impl DropTimers {
+    pub const MAX_TIMERS: usize = 1024;
 }
 
 impl TimerApplier<'_> {
@@ -54,6 +38,8 @@ impl TimerApplier<'_> {
 
 #[cfg(test)]
 mod tests {
+    use proto::Timestamp;
+
     use super::*;
     use crate::machine::DeleteTopic;
     use crate::machine::apply::script::{Script, config, delayed, message, put_topic, topic};

@@ -1,10 +1,8 @@
 //! The command that records traffic, and the series that it counts.
 
-use bytes::{BufMut, BytesMut};
 use proto::{ConsumerGroup, Topic};
 
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::layout;
 
 /// A kind of event that is counted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,45 +27,24 @@ pub enum Series {
     SentBack(ConsumerGroup, Topic),
 }
 
+layout! {
+    enum Series as "series" {
+        0 => Put,
+        1 => Got,
+        2 => Half,
+        3 => Delayed,
+        4 => Fired,
+        5 => Polls,
+        6 => Sent(topic),
+        7 => Delivered(group as "group", topic),
+        8 => SentBack(group as "group", topic),
+    }
+}
+
 impl Series {
     /// Whether it is of the whole broker group. There is a fixed number of those.
     pub fn is_total(&self) -> bool {
         !matches!(self, Self::Sent(_) | Self::Delivered(..) | Self::SentBack(..))
-    }
-}
-
-impl Encoding for Series {
-    fn encode(&self, out: &mut BytesMut) {
-        let (kind, group, topic) = match self {
-            Self::Put => (0, None, None),
-            Self::Got => (1, None, None),
-            Self::Half => (2, None, None),
-            Self::Delayed => (3, None, None),
-            Self::Fired => (4, None, None),
-            Self::Polls => (5, None, None),
-            Self::Sent(topic) => (6, None, Some(topic)),
-            Self::Delivered(group, topic) => (7, Some(group), Some(topic)),
-            Self::SentBack(group, topic) => (8, Some(group), Some(topic)),
-        };
-        out.put_u8(kind);
-        for name in group.map(ConsumerGroup::as_str).into_iter().chain(topic.map(Topic::as_str)) {
-            text(out, name);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(match input.u8()? {
-            0 => Self::Put,
-            1 => Self::Got,
-            2 => Self::Half,
-            3 => Self::Delayed,
-            4 => Self::Fired,
-            5 => Self::Polls,
-            6 => Self::Sent(input.name("topic")?),
-            7 => Self::Delivered(input.name("group")?, input.name("topic")?),
-            8 => Self::SentBack(input.name("group")?, input.name("topic")?),
-            value => return Err(DecodeError::UnknownValue { field: "series", value }),
-        })
     }
 }
 
@@ -79,8 +56,9 @@ pub struct Count {
     pub calls: u64,
 }
 
+layout!(struct Count { messages, bytes, calls });
+
 impl Count {
-    const BYTES: usize = 24;
     /// One message in one call, whose size is not counted.
     pub const ONE: Self = Self { messages: 1, bytes: 0, calls: 1 };
 
@@ -101,18 +79,6 @@ impl Count {
     }
 }
 
-impl Encoding for Count {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u64(self.messages);
-        out.put_u64(self.bytes);
-        out.put_u64(self.calls);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { messages: input.u64()?, bytes: input.u64()?, calls: input.u64()? })
-    }
-}
-
 /// Adds counts at the entry's log time. Returns `Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordTraffic {
@@ -122,28 +88,16 @@ pub struct RecordTraffic {
     pub counts: Vec<(Series, Count)>,
 }
 
-impl RecordTraffic {
-    pub const MAX_COUNTS: usize = 1024;
-}
-
-impl Encoding for RecordTraffic {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u64(self.id);
-        out.put_u16(count_u16(self.counts.len()));
-        for (series, count) in &self.counts {
-            series.encode(out);
-            count.encode(out);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let item = |input: &mut Input| Ok((Series::decode(input)?, Count::decode(input)?));
-        Ok(Self { id: input.u64()?, counts: input.list(1 + Count::BYTES, item)? })
-    }
+layout! {
+    struct RecordTraffic { id, counts }
 
     fn work(&self) -> usize {
         self.counts.len()
     }
+}
+
+impl RecordTraffic {
+    pub const MAX_COUNTS: usize = 1024;
 }
 
 #[cfg(test)]
@@ -152,6 +106,7 @@ mod tests {
 
     use super::*;
     use crate::machine::apply::table::Command;
+    use crate::machine::base::DecodeError;
 
     #[test]
     fn golden() {

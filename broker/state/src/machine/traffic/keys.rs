@@ -57,23 +57,20 @@ pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(Slot, Series, Count)) -> R
 
 pub(crate) fn record(slot: Slot, series: &Series, count: Count) -> (BytesMut, BytesMut) {
     let mut key = BytesMut::new();
-    let mut value = BytesMut::new();
     key.put_u8(store::prefix::TRAFFIC);
     key.put_u8(slot.span as u8);
     key.put_u64(slot.number);
     series.encode(&mut key);
-    count.encode(&mut value);
-    (key, value)
+    (key, count.to_bytes())
 }
 
 fn parse(key: &[u8], value: &[u8]) -> Option<(Slot, Series, Count)> {
     let mut key = Input(Bytes::copy_from_slice(key.get(1..)?));
-    let mut value = Input(Bytes::copy_from_slice(value));
     let span = *Span::ALL.get(usize::from(key.u8().ok()?))?;
     let slot = Slot { span, number: key.u64().ok()? };
     let series = Series::decode(&mut key).ok()?;
-    let count = Count::decode(&mut value).ok()?;
-    Some((slot, key.end(series).ok()?, value.end(count).ok()?))
+    let count = Count::from_bytes(Bytes::copy_from_slice(value)).ok()?;
+    Some((slot, key.end(series).ok()?, count))
 }
 
 #[cfg(test)]

@@ -3,10 +3,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::{ClientId, QueueId, Topic};
 
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::{DecodeError, Encoding, Input, layout};
 use crate::machine::queues::NewMessage;
-use crate::machine::queues::commands::put_message_header;
+use crate::machine::queues::commands::last_message;
 
 /// Stores a half message, which is invisible to consumers until its transaction is committed.
 /// Returns `Outcome::HalfAppended` with the transaction's number.
@@ -25,6 +24,14 @@ pub struct AppendHalf {
     pub message: NewMessage,
 }
 
+layout! {
+    struct AppendHalf { topic, queue, client, first_check_ms, message with last_message }
+
+    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
+        std::iter::once(&self.message.bytes)
+    }
+}
+
 /// The resolution of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
@@ -34,6 +41,17 @@ pub enum Verdict {
     Rollback,
 }
 
+impl Encoding for Verdict {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u8(encode_verdict(*self));
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let value = input.u8()?;
+        decode_verdict(value).ok_or(DecodeError::UnknownValue { field: "verdict", value })
+    }
+}
+
 /// The party that resolves a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resolver {
@@ -41,6 +59,13 @@ pub enum Resolver {
     Producer,
     /// The only party that can resolve a parked transaction.
     Administrator,
+}
+
+layout! {
+    enum Resolver as "resolver" {
+        0 => Producer,
+        1 => Administrator,
+    }
 }
 
 /// Resolves a transaction. Returns `Outcome::TransactionEnded`.
@@ -54,6 +79,8 @@ pub struct EndTransaction {
     pub by: Resolver,
 }
 
+layout!(struct EndTransaction { transaction, verdict, by });
+
 /// A pending transaction as the leader saw it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Orphan {
@@ -63,6 +90,8 @@ pub struct Orphan {
     pub checks: u32,
 }
 
+layout!(struct Orphan { transaction, checks });
+
 /// Records that these transactions were checked with their producers, and schedules the next check
 /// no earlier than `next_ms` after log time. Returns `Outcome::TransactionsChecked`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +99,14 @@ pub struct CheckTransactions {
     pub next_ms: u64,
     /// At most [`CheckTransactions::MAX_ORPHANS`].
     pub orphans: Vec<Orphan>,
+}
+
+layout! {
+    struct CheckTransactions { next_ms, orphans }
+
+    fn work(&self) -> usize {
+        self.orphans.len()
+    }
 }
 
 impl CheckTransactions {
@@ -85,87 +122,11 @@ pub struct ParkTransactions {
     pub orphans: Vec<Orphan>,
 }
 
-const ORPHAN: usize = 12;
-
-impl Encoding for AppendHalf {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u32(self.queue.0);
-        text(out, self.client.as_str());
-        out.put_u64(self.first_check_ms);
-        put_message_header(out, &self.message);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let topic = input.name("topic")?;
-        let queue = input.queue()?;
-        let client = input.name("client id")?;
-        let first_check_ms = input.u64()?;
-        let len = input.u32()? as usize;
-        let mut message = input.message_header()?;
-        message.bytes = input.take(len)?;
-        Ok(Self { topic, queue, client, first_check_ms, message })
-    }
-
-    fn messages(&self) -> impl ExactSizeIterator<Item = &Bytes> {
-        std::iter::once(&self.message.bytes)
-    }
-}
-
-impl Encoding for EndTransaction {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u64(self.transaction);
-        out.put_u8(encode_verdict(self.verdict));
-        out.put_u8(match self.by {
-            Resolver::Producer => 0,
-            Resolver::Administrator => 1,
-        });
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let transaction = input.u64()?;
-        let value = input.u8()?;
-        let verdict =
-            decode_verdict(value).ok_or(DecodeError::UnknownValue { field: "verdict", value })?;
-        let by = if input.flag("resolver")? { Resolver::Administrator } else { Resolver::Producer };
-        Ok(Self { transaction, verdict, by })
-    }
-}
-
-impl Encoding for CheckTransactions {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u64(self.next_ms);
-        orphans(out, &self.orphans);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { next_ms: input.u64()?, orphans: input.orphans()? })
-    }
+layout! {
+    struct ParkTransactions { orphans }
 
     fn work(&self) -> usize {
         self.orphans.len()
-    }
-}
-
-impl Encoding for ParkTransactions {
-    fn encode(&self, out: &mut BytesMut) {
-        orphans(out, &self.orphans);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { orphans: input.orphans()? })
-    }
-
-    fn work(&self) -> usize {
-        self.orphans.len()
-    }
-}
-
-fn orphans(out: &mut BytesMut, orphans: &[Orphan]) {
-    out.put_u16(count_u16(orphans.len()));
-    for orphan in orphans {
-        out.put_u64(orphan.transaction);
-        out.put_u32(orphan.checks);
     }
 }
 
@@ -186,12 +147,6 @@ pub(super) fn decode_verdict(byte: u8) -> Option<Verdict> {
     }
 }
 
-impl Input {
-    fn orphans(&mut self) -> Result<Vec<Orphan>, DecodeError> {
-        self.list(ORPHAN, |i| Ok(Orphan { transaction: i.u64()?, checks: i.u32()? }))
-    }
-}
-
 /// Deletes parked transactions and their half messages; other transactions are ignored. Returns
 /// `Outcome::TransactionsExpired`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -200,15 +155,8 @@ pub struct ExpireTransactions {
     pub transactions: Vec<u64>,
 }
 
-impl Encoding for ExpireTransactions {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u16(count_u16(self.transactions.len()));
-        self.transactions.iter().for_each(|transaction| out.put_u64(*transaction));
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { transactions: input.list(8, Input::u64)? })
-    }
+layout! {
+    struct ExpireTransactions { transactions }
 
     fn work(&self) -> usize {
         self.transactions.len()

@@ -1,10 +1,9 @@
 //! The commands of consumer groups, and their encoding.
 
-use bytes::{BufMut, Bytes, BytesMut};
 use proto::ConsumerGroup;
 
-use crate::machine::base::codec::{count_u8, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::fields::short_list;
+use crate::machine::base::layout;
 
 /// Creates a consumer group, or replaces its settings. Returns `Outcome::Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,16 +12,7 @@ pub struct PutGroup {
     pub config: GroupConfig,
 }
 
-impl Encoding for PutGroup {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        encode_group_config(out, &self.config);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { group: input.name("consumer group")?, config: input.group_config()? })
-    }
-}
+layout!(struct PutGroup { group, config });
 
 /// Settings of a consumer group. A group created implicitly by its first `Pop` has the defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +23,9 @@ pub struct GroupConfig {
     pub max_attempts: u32,
     pub backoff: Backoff,
 }
+
+// Commands, the store and the digest share this layout.
+layout!(struct GroupConfig { fifo, max_attempts, backoff });
 
 impl GroupConfig {
     /// Whether a message with this many attempts is dead-lettered instead of redelivered.
@@ -58,6 +51,13 @@ pub enum Backoff {
     Exponential { initial_ms: u64, max_ms: u64, multiplier: u32 },
 }
 
+layout! {
+    enum Backoff as "backoff" {
+        0 => Customized { steps_ms with short_list },
+        1 => Exponential { initial_ms, max_ms, multiplier },
+    }
+}
+
 impl Default for Backoff {
     /// RocketMQ's steps, of 1 s to 2 h.
     fn default() -> Self {
@@ -74,61 +74,6 @@ impl Default for Backoff {
     }
 }
 
-/// Kinds of retry policy. Persisted.
-mod backoff {
-    pub(crate) const CUSTOMIZED: u8 = 0;
-    pub(crate) const EXPONENTIAL: u8 = 1;
-}
-
-/// Encodes a consumer group's settings. Commands and the key-value store share this encoding.
-pub(crate) fn encode_group_config(out: &mut BytesMut, c: &GroupConfig) {
-    out.put_u8(c.fifo.into());
-    out.put_u32(c.max_attempts);
-    match &c.backoff {
-        Backoff::Customized { steps_ms } => {
-            out.put_u8(backoff::CUSTOMIZED);
-            out.put_u8(count_u8(steps_ms.len()));
-            steps_ms.iter().for_each(|step| out.put_u64(*step));
-        }
-        Backoff::Exponential { initial_ms, max_ms, multiplier } => {
-            out.put_u8(backoff::EXPONENTIAL);
-            out.put_u64(*initial_ms);
-            out.put_u64(*max_ms);
-            out.put_u32(*multiplier);
-        }
-    }
-}
-
-/// Decodes the output of [`encode_group_config`].
-pub(crate) fn decode_group_config(bytes: Bytes) -> Result<GroupConfig, DecodeError> {
-    let mut input = Input(bytes);
-    let config = input.group_config()?;
-    input.end(config)
-}
-
-impl Input {
-    pub(super) fn group_config(&mut self) -> Result<GroupConfig, DecodeError> {
-        let fifo = self.flag("fifo")?;
-        let max_attempts = self.u32()?;
-        Ok(GroupConfig { fifo, max_attempts, backoff: self.backoff()? })
-    }
-
-    fn backoff(&mut self) -> Result<Backoff, DecodeError> {
-        match self.u8()? {
-            backoff::CUSTOMIZED => {
-                let steps = (0..self.u8()?).map(|_| self.u64());
-                Ok(Backoff::Customized { steps_ms: steps.collect::<Result<_, _>>()? })
-            }
-            backoff::EXPONENTIAL => Ok(Backoff::Exponential {
-                initial_ms: self.u64()?,
-                max_ms: self.u64()?,
-                multiplier: self.u32()?,
-            }),
-            value => Err(DecodeError::UnknownValue { field: "backoff", value }),
-        }
-    }
-}
-
 /// Deletes a consumer group with its progress, deliveries and quota. Returns
 /// `Outcome::Done`. A later group of the same name starts from scratch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,15 +81,7 @@ pub struct DeleteGroup {
     pub group: ConsumerGroup,
 }
 
-impl Encoding for DeleteGroup {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { group: input.name("consumer group")? })
-    }
-}
+layout!(struct DeleteGroup { group });
 
 /// Enables or disables a consumer group, creating it if needed. A disabled group receives nothing,
 /// but can still acknowledge its in-flight messages. Returns `Outcome::Done`.
@@ -154,13 +91,4 @@ pub struct SwitchGroup {
     pub enabled: bool,
 }
 
-impl Encoding for SwitchGroup {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        out.put_u8(self.enabled.into());
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { group: input.name("consumer group")?, enabled: input.flag("enabled")? })
-    }
-}
+layout!(struct SwitchGroup { group, enabled });

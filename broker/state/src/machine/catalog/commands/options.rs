@@ -3,12 +3,11 @@
 //! Options are Protobuf messages. The leader encodes them and replicas store those bytes, so the
 //! state does not depend on the fields that a release knows.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use proto::ConsumerGroup;
 
 use super::topics::PutQueues;
-use crate::machine::base::codec::{count_u16, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::layout;
 
 /// Maximum size of the encoded options of one topic or consumer group.
 pub const OPTIONS_BYTES: usize = 16 << 10;
@@ -21,16 +20,7 @@ pub struct PutTopicOptions {
     pub options: Bytes,
 }
 
-impl Encoding for PutTopicOptions {
-    fn encode(&self, out: &mut BytesMut) {
-        self.queues.encode(out);
-        encode_options(out, &self.options);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { queues: PutQueues::decode(input)?, options: decode_options(input)? })
-    }
-}
+layout!(struct PutTopicOptions { queues, options });
 
 /// Replaces a consumer group's options, or deletes its settings. Returns `Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,23 +30,4 @@ pub struct PutGroupOptions {
     pub options: Bytes,
 }
 
-impl Encoding for PutGroupOptions {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        encode_options(out, &self.options);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { group: input.name("consumer group")?, options: decode_options(input)? })
-    }
-}
-
-pub(super) fn encode_options(out: &mut BytesMut, options: &[u8]) {
-    out.put_u16(count_u16(options.len()));
-    out.put_slice(options);
-}
-
-pub(super) fn decode_options(input: &mut Input) -> Result<Bytes, DecodeError> {
-    let len = input.0.try_get_u16()?;
-    input.take(len.into())
-}
+layout!(struct PutGroupOptions { group, options });

@@ -1,10 +1,8 @@
 //! The command that sets the retention of a topic.
 
-use bytes::{BufMut as _, BytesMut};
 use proto::Topic;
 
-use crate::machine::base::codec::text;
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::layout;
 
 /// Sets a topic's retention time and size, in addition to the limits of the whole log. Returns
 /// `Outcome::Done`.
@@ -14,19 +12,7 @@ pub struct PutRetention {
     pub retention: Retention,
 }
 
-impl Encoding for PutRetention {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u64(self.retention.ms);
-        out.put_u64(self.retention.bytes);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let topic = input.name("topic")?;
-        let retention = Retention { ms: input.u64()?, bytes: input.u64()? };
-        Ok(Self { topic, retention })
-    }
-}
+layout!(struct PutRetention { topic, retention });
 
 /// The retention limits of a topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,6 +23,8 @@ pub struct Retention {
     /// Maximum message bytes across the topic's queues in this broker group; 0 means unlimited.
     pub bytes: u64,
 }
+
+layout!(struct Retention { ms, bytes });
 
 impl Retention {
     /// Messages are retained regardless of age.

@@ -1,12 +1,9 @@
 //! Commands for versioned settings that several broker groups share.
 
-use bytes::{BufMut, BytesMut};
-
 use super::groups::{PutGroup, SwitchGroup};
 use super::quotas::{PutQuota, QuotaTarget};
 use super::retention::PutRetention;
-use crate::machine::base::codec::text;
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::layout;
 
 /// Changes a versioned setting. Returns `Outcome::Done`.
 ///
@@ -17,6 +14,8 @@ pub struct PutSetting {
     pub version: u64,
     pub setting: Setting,
 }
+
+layout!(struct PutSetting { version, setting });
 
 /// Changes a broker setting at run time, on all replicas. Returns `Outcome::Done`.
 ///
@@ -31,6 +30,8 @@ pub struct PutLiveSetting {
     pub value: Option<String>,
 }
 
+layout!(struct PutLiveSetting { version, key, value });
+
 impl PutLiveSetting {
     /// Maximum size of a key or a value.
     pub const MAX_BYTES: usize = 1024;
@@ -43,6 +44,16 @@ pub enum Setting {
     Switch(SwitchGroup),
     Quota(PutQuota),
     Retention(PutRetention),
+}
+
+// Each number is the tag that the setting has as a command of its own.
+layout! {
+    enum Setting as "setting" {
+        2 => Group(command),
+        62 => Switch(command),
+        63 => Quota(command),
+        64 => Retention(command),
+    }
 }
 
 impl Setting {
@@ -112,67 +123,5 @@ impl SettingKind {
     #[must_use]
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
-    }
-}
-
-/// First byte of a [`Setting`]: the tag that it has as a command of its own. Persisted.
-mod setting {
-    pub(crate) const GROUP: u8 = 2;
-    pub(crate) const SWITCH: u8 = 62;
-    pub(crate) const QUOTA: u8 = 63;
-    pub(crate) const RETENTION: u8 = 64;
-}
-
-impl Encoding for PutSetting {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u64(self.version);
-        match &self.setting {
-            Setting::Group(command) => {
-                out.put_u8(setting::GROUP);
-                command.encode(out);
-            }
-            Setting::Switch(command) => {
-                out.put_u8(setting::SWITCH);
-                command.encode(out);
-            }
-            Setting::Quota(command) => {
-                out.put_u8(setting::QUOTA);
-                command.encode(out);
-            }
-            Setting::Retention(command) => {
-                out.put_u8(setting::RETENTION);
-                command.encode(out);
-            }
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let version = input.u64()?;
-        let setting = match input.u8()? {
-            setting::GROUP => Setting::Group(PutGroup::decode(input)?),
-            setting::SWITCH => Setting::Switch(SwitchGroup::decode(input)?),
-            setting::QUOTA => Setting::Quota(PutQuota::decode(input)?),
-            setting::RETENTION => Setting::Retention(PutRetention::decode(input)?),
-            value => return Err(DecodeError::UnknownValue { field: "setting", value }),
-        };
-        Ok(Self { version, setting })
-    }
-}
-
-impl Encoding for PutLiveSetting {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u64(self.version);
-        text(out, &self.key);
-        out.put_u8(self.value.is_some().into());
-        if let Some(value) = &self.value {
-            text(out, value);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let version = input.u64()?;
-        let key = input.text("key")?;
-        let value = input.flag("value")?.then(|| input.text("value")).transpose()?;
-        Ok(Self { version, key, value })
     }
 }

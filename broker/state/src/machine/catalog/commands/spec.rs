@@ -4,19 +4,37 @@ use bytes::{BufMut, Bytes, BytesMut};
 use proto::lite::{GroupAttributes, TopicAttributes};
 use proto::{BrokerName, ConsumerGroup, Topic};
 
-use super::attributes::{encode_group_attributes, encode_topic_attributes};
-use super::groups::{GroupConfig, encode_group_config};
-use super::options::{decode_options, encode_options};
+use super::groups::GroupConfig;
 use super::retention::Retention;
-use super::topics::{QueueCounts, TopicConfig, encode_counts, encode_topic_config};
+use super::topics::{QueueCounts, TopicConfig};
 use crate::machine::base::codec::text;
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::{DecodeError, Encoding, Field, Input, layout};
 
 /// A part of a specification. The higher version wins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versioned<T> {
     pub version: u64,
     pub value: T,
+}
+
+/// An optional part of a specification. The field's label belongs to the value, not to the flag.
+impl<T: Field> Field for Option<Versioned<T>> {
+    const MIN_BYTES: usize = 1;
+
+    fn encode_field(&self, out: &mut BytesMut) {
+        self.is_some().encode_field(out);
+        if let Some(part) = self {
+            out.put_u64(part.version);
+            part.value.encode_field(out);
+        }
+    }
+
+    fn decode_field(input: &mut Input, label: &'static str) -> Result<Self, DecodeError> {
+        if !input.flag("part")? {
+            return Ok(None);
+        }
+        Ok(Some(Versioned { version: input.u64()?, value: input.field(label)? }))
+    }
 }
 
 /// Creates or changes a topic: all given parts, or none. Returns `Done`.
@@ -34,6 +52,17 @@ pub struct PutTopicSpec {
     pub attributes: Option<Versioned<TopicAttributes>>,
 }
 
+layout! {
+    struct PutTopicSpec {
+        topic,
+        create_only,
+        is_copy as "copy",
+        route as "part",
+        retention,
+        attributes,
+    }
+}
+
 /// The part of a topic that has the version of its `config`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Route {
@@ -47,6 +76,8 @@ pub struct Route {
     pub keys: Option<RouteKeys>,
 }
 
+layout!(struct Route { config, counts, options as "part", other_hosts, keys as "part" });
+
 /// The placement of a topic's keys, and its deduplication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RouteKeys {
@@ -56,59 +87,23 @@ pub struct RouteKeys {
     pub encoded: Bytes,
 }
 
-impl PutTopicSpec {
-    pub fn is_empty(&self) -> bool {
-        self.route.is_none() && self.retention.is_none() && self.attributes.is_none()
-    }
-}
-
-impl Encoding for Box<PutTopicSpec> {
+impl Encoding for RouteKeys {
     fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u8(self.create_only.into());
-        out.put_u8(self.is_copy.into());
-        optional(out, self.route.as_ref(), |out, route| {
-            encode_topic_config(out, &route.config);
-            encode_counts(out, route.counts);
-            optional(out, route.options.as_deref(), encode_options);
-            encode_options(out, &route.other_hosts);
-            optional(out, route.keys.as_ref(), |out, keys| {
-                text(out, keys.broker.as_str());
-                out.put_u32(u32::try_from(keys.encoded.len()).expect("a request is below 4 GiB"));
-                out.put_slice(&keys.encoded);
-            });
-        });
-        versioned(out, self.retention.as_ref(), |out, retention| {
-            out.put_u64(retention.ms);
-            out.put_u64(retention.bytes);
-        });
-        versioned(out, self.attributes.as_ref(), |out, attributes| {
-            encode_topic_attributes(out, *attributes);
-        });
+        text(out, self.broker.as_str());
+        out.put_u32(u32::try_from(self.encoded.len()).expect("a request is below 4 GiB"));
+        out.put_slice(&self.encoded);
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Box::new(PutTopicSpec {
-            topic: input.name("topic")?,
-            create_only: input.flag("create_only")?,
-            is_copy: input.flag("copy")?,
-            route: input.optional(|input| {
-                Ok(Route {
-                    config: input.topic_config()?,
-                    counts: input.counts()?,
-                    options: input.optional(decode_options)?,
-                    other_hosts: decode_options(input)?,
-                    keys: input.optional(|input| {
-                        let broker = input.name("broker")?;
-                        let length = input.u32()? as usize;
-                        Ok(RouteKeys { broker, encoded: input.take(length)? })
-                    })?,
-                })
-            })?,
-            retention: input
-                .versioned(|input| Ok(Retention { ms: input.u64()?, bytes: input.u64()? }))?,
-            attributes: input.versioned(Input::topic_attributes)?,
-        }))
+        let broker = input.name("broker")?;
+        let length = input.u32()? as usize;
+        Ok(Self { broker, encoded: input.take(length)? })
+    }
+}
+
+impl PutTopicSpec {
+    pub fn is_empty(&self) -> bool {
+        self.route.is_none() && self.retention.is_none() && self.attributes.is_none()
     }
 }
 
@@ -125,34 +120,14 @@ pub struct PutGroupSpec {
     pub attributes: Option<Versioned<GroupAttributes>>,
 }
 
+layout!(struct PutGroupSpec { group, is_copy as "copy", config, enabled, options, attributes });
+
 impl PutGroupSpec {
     pub fn is_empty(&self) -> bool {
         self.config.is_none()
             && self.enabled.is_none()
             && self.options.is_none()
             && self.attributes.is_none()
-    }
-}
-
-impl Encoding for Box<PutGroupSpec> {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.group.as_str());
-        out.put_u8(self.is_copy.into());
-        versioned(out, self.config.as_ref(), encode_group_config);
-        versioned(out, self.enabled.as_ref(), |out, enabled| out.put_u8((*enabled).into()));
-        versioned(out, self.options.as_ref(), |out, options| encode_options(out, options));
-        versioned(out, self.attributes.as_ref(), encode_group_attributes);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Box::new(PutGroupSpec {
-            group: input.name("consumer group")?,
-            is_copy: input.flag("copy")?,
-            config: input.versioned(Input::group_config)?,
-            enabled: input.versioned(|input| input.flag("enabled"))?,
-            options: input.versioned(decode_options)?,
-            attributes: input.versioned(Input::group_attributes)?,
-        }))
     }
 }
 
@@ -163,43 +138,4 @@ pub struct PutWildcardGroup {
     pub wildcard: String,
 }
 
-impl Encoding for PutWildcardGroup {
-    fn encode(&self, out: &mut BytesMut) {
-        self.spec.encode(out);
-        text(out, &self.wildcard);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { spec: Encoding::decode(input)?, wildcard: input.text("wildcard")? })
-    }
-}
-
-fn optional<T: ?Sized>(out: &mut BytesMut, value: Option<&T>, put: impl Fn(&mut BytesMut, &T)) {
-    out.put_u8(value.is_some().into());
-    if let Some(value) = value {
-        put(out, value);
-    }
-}
-
-fn versioned<T>(out: &mut BytesMut, part: Option<&Versioned<T>>, put: impl Fn(&mut BytesMut, &T)) {
-    optional(out, part, |out, part| {
-        out.put_u64(part.version);
-        put(out, &part.value);
-    });
-}
-
-impl Input {
-    fn optional<T>(
-        &mut self,
-        read: impl FnOnce(&mut Self) -> Result<T, DecodeError>,
-    ) -> Result<Option<T>, DecodeError> {
-        self.flag("part")?.then(|| read(self)).transpose()
-    }
-
-    fn versioned<T>(
-        &mut self,
-        read: impl FnOnce(&mut Self) -> Result<T, DecodeError>,
-    ) -> Result<Option<Versioned<T>>, DecodeError> {
-        self.optional(|input| Ok(Versioned { version: input.u64()?, value: read(input)? }))
-    }
-}
+layout!(struct PutWildcardGroup { spec, wildcard });

@@ -1,11 +1,12 @@
 //! The commands of topics and their queues, and their encoding.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, BytesMut};
 use proto::v2::{self, Permission};
 use proto::{BrokerName, ConsumerGroup, Timestamp, Topic};
 
-use crate::machine::base::codec::{count_u8, count_u16, enum_byte, text};
-use crate::machine::base::{DecodeError, Encoding, Input};
+use crate::machine::base::codec::enum_byte;
+use crate::machine::base::fields::short_list;
+use crate::machine::base::{DecodeError, Encoding, Input, layout};
 
 /// Creates a topic, or replaces its settings. Returns `Outcome::TopicPut`.
 ///
@@ -20,19 +21,7 @@ pub struct PutTopic {
     pub create_only: bool,
 }
 
-impl Encoding for PutTopic {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        out.put_u8(self.create_only.into());
-        encode_topic_config(out, &self.config);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let topic = input.name("topic")?;
-        let create_only = input.flag("create_only")?;
-        Ok(Self { topic, create_only, config: input.topic_config()? })
-    }
-}
+layout!(struct PutTopic { topic, create_only, config });
 
 /// Settings of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,57 +40,43 @@ pub struct TopicConfig {
     pub version: u64,
 }
 
+// Commands, the store and the digest share this layout.
+layout! {
+    struct TopicConfig {
+        queues,
+        permission,
+        accepts with short_list,
+        placement as "broker name",
+        version,
+    }
+}
+
 impl TopicConfig {
     /// Maximum number of broker groups in a placement that the encoding can hold.
     #[doc(hidden)]
     pub const MAX_PLACEMENT: usize = u16::MAX as usize;
 }
 
-/// Encodes a topic's settings. Commands and the key-value store share this encoding.
-pub(crate) fn encode_topic_config(out: &mut BytesMut, c: &TopicConfig) {
-    out.put_u32(c.queues);
-    out.put_u8(enum_byte(c.permission.into()));
-    out.put_u8(count_u8(c.accepts.len()));
-    for accepted in &c.accepts {
-        out.put_u8(enum_byte((*accepted).into()));
+impl Encoding for Permission {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u8(enum_byte((*self).into()));
     }
-    out.put_u16(count_u16(c.placement.len()));
-    for (broker, queues) in &c.placement {
-        text(out, broker.as_str());
-        out.put_u32(*queues);
-    }
-    out.put_u64(c.version);
-}
 
-/// Decodes the output of [`encode_topic_config`].
-pub(crate) fn decode_topic_config(bytes: Bytes) -> Result<TopicConfig, DecodeError> {
-    let mut input = Input(bytes);
-    let config = input.topic_config()?;
-    input.end(config)
-}
-
-impl Input {
-    fn permission(&mut self) -> Result<Permission, DecodeError> {
-        let value = self.u8()?;
-        Permission::try_from(i32::from(value))
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let value = input.u8()?;
+        Self::try_from(i32::from(value))
             .map_err(|_| DecodeError::UnknownValue { field: "permission", value })
     }
+}
 
-    pub(super) fn counts(&mut self) -> Result<QueueCounts, DecodeError> {
-        Ok(QueueCounts { read: self.u32()?, write: self.u32()?, permission: self.permission()? })
+impl Encoding for v2::MessageType {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u8(enum_byte((*self).into()));
     }
 
-    pub(super) fn topic_config(&mut self) -> Result<TopicConfig, DecodeError> {
-        let queues = self.u32()?;
-        let permission = self.permission()?;
-        let accepts = (0..self.u8()?).map(|_| self.message_type()).collect::<Result<_, _>>()?;
-        let placement = self.list(6, |i| Ok((i.name("broker name")?, i.u32()?)))?;
-        Ok(TopicConfig { queues, permission, accepts, placement, version: self.u64()? })
-    }
-
-    fn message_type(&mut self) -> Result<v2::MessageType, DecodeError> {
-        let value = self.u8()?;
-        v2::MessageType::try_from(i32::from(value))
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        let value = input.u8()?;
+        Self::try_from(i32::from(value))
             .map_err(|_| DecodeError::UnknownValue { field: "message type", value })
     }
 }
@@ -116,15 +91,7 @@ pub struct DeleteTopic {
     pub topic: Topic,
 }
 
-impl Encoding for DeleteTopic {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { topic: input.name("topic")? })
-    }
-}
+layout!(struct DeleteTopic { topic });
 
 /// Deletes a topic like [`DeleteTopic`], but only if it no longer accepts messages here and is
 /// drained: every subscribed group has consumed every message, and there are no delayed or half
@@ -134,15 +101,7 @@ pub struct RetireTopic {
     pub topic: Topic,
 }
 
-impl Encoding for RetireTopic {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { topic: input.name("topic")? })
-    }
-}
+layout!(struct RetireTopic { topic });
 
 /// Removes drained queues beyond a topic's queue count, highest id first. Does nothing if there are
 /// none. Returns `Outcome::Done`.
@@ -153,15 +112,7 @@ pub struct CloseQueues {
     pub topic: Topic,
 }
 
-impl Encoding for CloseQueues {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { topic: input.name("topic")? })
-    }
-}
+layout!(struct CloseQueues { topic });
 
 /// A topic's queue counts and permission on this broker group, as set by an administrator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -171,17 +122,13 @@ pub struct QueueCounts {
     pub permission: Permission,
 }
 
+layout!(struct QueueCounts { read, write, permission });
+
 impl QueueCounts {
     /// The counts that a route implies by itself.
     pub fn plain(write: u32, permission: Permission) -> Self {
         Self { read: write.max(1), write, permission }
     }
-}
-
-pub(super) fn encode_counts(out: &mut BytesMut, counts: QueueCounts) {
-    out.put_u32(counts.read);
-    out.put_u32(counts.write);
-    out.put_u8(enum_byte(counts.permission.into()));
 }
 
 /// Creates or changes a topic like `PutTopic`, but never removes a queue. Returns `TopicPut`.
@@ -193,19 +140,7 @@ pub struct PutQueues {
     pub counts: QueueCounts,
 }
 
-impl Encoding for PutQueues {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-        encode_topic_config(out, &self.config);
-        encode_counts(out, self.counts);
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let topic = input.name("topic")?;
-        let config = input.topic_config()?;
-        Ok(Self { topic, config, counts: input.counts()? })
-    }
-}
+layout!(struct PutQueues { topic, config, counts });
 
 /// A consumer group's subscription to a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -216,29 +151,13 @@ pub struct Subscribe {
     pub since: Timestamp,
 }
 
+layout!(struct Subscribe { group, topic, since });
+
 /// Creates the missing subscriptions, ignoring unknown topics. Returns `Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddSubscriptions(pub Vec<Subscribe>);
 
-impl Encoding for AddSubscriptions {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u16(count_u16(self.0.len()));
-        for Subscribe { group, topic, since } in &self.0 {
-            text(out, group.as_str());
-            text(out, topic.as_str());
-            out.put_u64(since.0);
-        }
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let subscribe = |input: &mut Input| {
-            let group = input.name("consumer group")?;
-            let topic = input.name("topic")?;
-            Ok(Subscribe { group, topic, since: Timestamp(input.u64()?) })
-        };
-        input.list(14, subscribe).map(Self)
-    }
-}
+layout!(struct AddSubscriptions { 0 });
 
 /// Deletes a closed or internal topic, if it has no pending data. Returns `Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -246,12 +165,4 @@ pub struct RemoveDrainedTopic {
     pub topic: Topic,
 }
 
-impl Encoding for RemoveDrainedTopic {
-    fn encode(&self, out: &mut BytesMut) {
-        text(out, self.topic.as_str());
-    }
-
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { topic: input.name("topic")? })
-    }
-}
+layout!(struct RemoveDrainedTopic { topic });

@@ -8,12 +8,11 @@
 
 use std::ops::ControlFlow;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use proto::ConsumerGroup;
 
-use crate::machine::catalog::commands::groups::{
-    GroupConfig, decode_group_config, encode_group_config,
-};
+use crate::machine::base::Encoding;
+use crate::machine::catalog::commands::groups::GroupConfig;
 use crate::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, corrupt};
 
 pub fn put(batch: &mut Batch, id: ConsumerGroupId, name: &ConsumerGroup, config: &GroupConfig) {
@@ -50,15 +49,13 @@ fn parse_key(key: &[u8]) -> Option<ConsumerGroupId> {
 fn value(name: &ConsumerGroup, config: &GroupConfig) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     store::text::put(&mut out, name.as_str());
-    let mut settings = BytesMut::new();
-    encode_group_config(&mut settings, config);
-    out.extend_from_slice(&settings);
+    out.extend_from_slice(&config.to_bytes());
     out
 }
 
 fn parse_value(mut value: &[u8]) -> Result<(ConsumerGroup, GroupConfig), &'static str> {
     let name = store::text::name(&mut value)?;
-    let config = decode_group_config(Bytes::copy_from_slice(value));
+    let config = GroupConfig::from_bytes(Bytes::copy_from_slice(value));
     Ok((name, config.map_err(|_| "settings are not readable")?))
 }
 

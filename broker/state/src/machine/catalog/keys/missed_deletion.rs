@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proto::Timestamp;
 
-use crate::machine::base::Input;
+use crate::machine::base::Encoding;
 use crate::machine::catalog::commands::deletions::{DeletionSubject, MissedDeletion};
 use crate::store::prefix::MISSED_DELETION;
 use crate::store::{Batch, Error, Family, Kv, corrupt};
@@ -28,8 +28,7 @@ pub(crate) fn load(kv: &dyn Kv) -> Result<BTreeMap<DeletionSubject, MissedDeleti
     let mut deletions = BTreeMap::new();
     kv.scan(Family::State, &[MISSED_DELETION], &[MISSED_DELETION + 1], &mut |key, mut value| {
         let invalid = |problem| corrupt("missed deletion", problem, key);
-        let mut input = Input(Bytes::copy_from_slice(&key[1..]));
-        let subject = DeletionSubject::decode(&mut input).and_then(|subject| input.end(subject));
+        let subject = DeletionSubject::from_bytes(Bytes::copy_from_slice(&key[1..]));
         let subject = subject.map_err(|_| invalid("key is not readable"))?;
         if value.len() != 16 {
             return Err(invalid("value has a wrong length"));

@@ -10,9 +10,8 @@ use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::machine::catalog::commands::quotas::{
-    Quota, QuotaTarget, decode_quota_target, encode_quota_target,
-};
+use crate::machine::base::Encoding;
+use crate::machine::catalog::commands::quotas::{Quota, QuotaTarget};
 use crate::store::{self, Batch, Error, Family, Kv, corrupt};
 
 pub fn put(batch: &mut Batch, of: &QuotaTarget, quota: &Quota) {
@@ -41,12 +40,12 @@ pub fn load(kv: &dyn Kv, mut visit: impl FnMut(QuotaTarget, Quota)) -> Result<()
 fn key(of: &QuotaTarget) -> BytesMut {
     let mut key = BytesMut::with_capacity(64);
     key.put_u8(store::prefix::QUOTA);
-    encode_quota_target(&mut key, of);
+    of.encode(&mut key);
     key
 }
 
 fn parse_key(key: &[u8]) -> Option<QuotaTarget> {
-    decode_quota_target(Bytes::copy_from_slice(key.get(1..)?)).ok()
+    QuotaTarget::from_bytes(Bytes::copy_from_slice(key.get(1..)?)).ok()
 }
 
 fn value(quota: &Quota) -> [u8; 16] {

@@ -8,12 +8,11 @@
 
 use std::ops::ControlFlow;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use proto::Topic;
 
-use crate::machine::catalog::commands::topics::{
-    TopicConfig, decode_topic_config, encode_topic_config,
-};
+use crate::machine::base::Encoding;
+use crate::machine::catalog::commands::topics::TopicConfig;
 use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 pub fn put(batch: &mut Batch, id: TopicId, name: &Topic, config: &TopicConfig) {
@@ -49,15 +48,13 @@ fn parse_key(key: &[u8]) -> Option<TopicId> {
 fn value(name: &Topic, config: &TopicConfig) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     store::text::put(&mut out, name.as_str());
-    let mut settings = BytesMut::new();
-    encode_topic_config(&mut settings, config);
-    out.extend_from_slice(&settings);
+    out.extend_from_slice(&config.to_bytes());
     out
 }
 
 fn parse_value(mut value: &[u8]) -> Result<(Topic, TopicConfig), &'static str> {
     let name = store::text::name(&mut value)?;
-    let config = decode_topic_config(Bytes::copy_from_slice(value));
+    let config = TopicConfig::from_bytes(Bytes::copy_from_slice(value));
     Ok((name, config.map_err(|_| "settings are not readable")?))
 }
 
