@@ -7,6 +7,7 @@ use proto::lite::{GroupAttributes, TopicAttributes};
 use proto::{Queue, QueueId, QueueOffset, Timestamp};
 
 use crate::machine::AttributeRecord;
+use crate::machine::base::ExpiringTable;
 use crate::machine::base::keys::membership;
 use crate::machine::catalog::keys::queue_head;
 use crate::machine::catalog::{self, Attributes};
@@ -117,14 +118,15 @@ fn attributes() {
 
 #[test]
 fn a_queue_lock() {
+    type Table = ExpiringTable<locks::keys::LockSchema>;
+
     let queue = Queue { topic: "t".parse().unwrap(), id: QueueId(2) };
     let locked = locks::keys::Locked { group: "g".parse().unwrap(), queue };
     let lock = locks::keys::Lock { until: Timestamp(3), client: "c".parse().unwrap() };
-    let write = |batch: &mut Batch| locks::keys::put(batch, &locked, &lock);
+    let write = |batch: &mut Batch| Table::default().put(batch, locked.clone(), lock.clone());
     let expected = ["29 0001 67 0001 74 00000002 = 0000000000000003 0001 63"];
     let store = stored(Family::State, write, &expected);
-    let mut loaded = Vec::new();
-    locks::keys::load(&store, |locked, lock| loaded.push((locked, lock))).unwrap();
+    let loaded = Vec::from_iter(Table::load(&store).unwrap().clone());
     assert_eq!(loaded, [(locked, lock)]);
 }
 

@@ -16,7 +16,7 @@ use super::table::{Command, level_of};
 use crate::machine::base::level::LEVEL;
 use crate::machine::base::limits::Limits;
 use crate::machine::base::{Digest, Outcome};
-use crate::machine::locks;
+use crate::machine::locks::state::Locks;
 use crate::machine::state::State;
 use crate::store::Kv;
 use crate::store::memory::Memory;
@@ -135,8 +135,7 @@ fn check_limits(state: &State, first_level: u32, coverage: &mut Coverage) {
     assert!(state.live_settings().count() <= SMALL.live_settings as usize);
     assert!(state.timers_pending() <= SMALL.timers);
     assert!(state.transactions.len() <= SMALL.transactions as usize);
-    let mut locks = 0;
-    locks::keys::load(&*state.core.kv, |_, _| locks += 1).unwrap();
+    let locks = Locks::load(&*state.core.kv).unwrap().held.len();
     assert!(locks <= SMALL.queue_locks);
     let reached = [
         state.groups_at_limit().next().is_some(),

@@ -2,6 +2,7 @@
 
 pub mod codec;
 pub(crate) mod core;
+pub(crate) mod expiring;
 pub(crate) mod fields;
 pub mod hasher;
 pub mod keys;
@@ -13,6 +14,7 @@ pub mod trace;
 
 pub(crate) use codec::{DecodeError, Encoding, Input};
 pub(crate) use core::{ApplyContext, Core};
+pub(crate) use expiring::{ExpiringTable, Schema};
 pub(crate) use fields::{Field, layout};
 pub(crate) use hasher::{Digest, DigestHasher};
 pub(crate) use keys::frontier::Frontier;

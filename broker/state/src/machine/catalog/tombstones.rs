@@ -1,13 +1,13 @@
 //! The latest deletions of topics, consumer groups and quotas. Without them, a broker group would
 //! copy a deleted specification back from one that has not deleted it yet.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proto::ConsumerGroup;
 use proto::admin::{LimitedKind, Tombstone};
 
-use super::keys::tombstone::{self, Kind};
-use crate::machine::base::{Core, DigestHasher, level};
+use super::keys::tombstone::{Kind, TombstoneSchema};
+use crate::machine::base::{Core, DigestHasher, ExpiringTable, level};
 use crate::store::{self, Kv};
 
 /// Beyond it, the tombstone with the lowest version is forgotten.
@@ -16,15 +16,12 @@ const CAPACITY: usize = 4096;
 /// For each name, a version that no part of the deleted specification exceeds.
 #[derive(Debug)]
 pub struct Tombstones {
-    by_name: BTreeMap<(Kind, String), u64>,
-    by_version: BTreeSet<(u64, (Kind, String))>,
+    by_name: ExpiringTable<TombstoneSchema>,
 }
 
 impl Tombstones {
     pub(crate) fn load(kv: &dyn Kv) -> Result<Self, store::Error> {
-        let by_name = tombstone::load(kv)?;
-        let by_version = by_name.iter().map(|(key, version)| (*version, key.clone())).collect();
-        Ok(Self { by_name, by_version })
+        Ok(Self { by_name: ExpiringTable::load(kv)? })
     }
 
     /// 0 if there is none.
@@ -40,7 +37,7 @@ impl Tombstones {
     /// Those of topics and consumer groups.
     pub fn of_specs(&self) -> Vec<Tombstone> {
         let mut all = Vec::new();
-        for ((kind, name), version) in &self.by_name {
+        for ((kind, name), version) in self.by_name() {
             let mut tombstone = Tombstone::default();
             tombstone.set_kind(match kind {
                 Kind::Topic => LimitedKind::Topic,
@@ -74,26 +71,14 @@ impl Tombstones {
 
     /// Stores exactly this version.
     pub(super) fn put(&mut self, core: &mut Core, kind: Kind, name: &str, version: u64) {
-        tombstone::put(&mut core.batch, kind, name, version);
-
-        let key = (kind, name.to_owned());
-        if let Some(previous) = self.by_name.insert(key.clone(), version) {
-            self.by_version.remove(&(previous, key.clone()));
-        }
-        self.by_version.insert((version, key));
-
-        if self.by_name.len() > CAPACITY
-            && let Some((_, oldest)) = self.by_version.pop_first()
-        {
-            tombstone::delete(&mut core.batch, oldest.0, &oldest.1);
-            self.by_name.remove(&oldest);
+        self.by_name.put(&mut core.batch, (kind, name.to_owned()), version);
+        if self.by_name.len() > CAPACITY {
+            self.by_name.pop_oldest(&mut core.batch);
         }
     }
 
     pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
-        self.by_name.iter().fold(fold, |fold, ((kind, name), version)| {
-            fold.word(*kind as u64).bytes(name.as_bytes()).word(*version)
-        })
+        self.by_name.fold(fold)
     }
 }
 

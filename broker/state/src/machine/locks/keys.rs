@@ -6,12 +6,11 @@
 //! ```
 //! Written by LockQueues; deleted by UnlockQueues, and by the first LockQueues after they expire.
 
-use std::ops::ControlFlow;
-
 use bytes::{Buf, BufMut};
 use proto::{ClientId, ConsumerGroup, Queue, QueueId, Timestamp};
 
-use crate::store::{self, Batch, Error, Family, Kv, corrupt};
+use crate::machine::base::{DigestHasher, Schema};
+use crate::store;
 
 /// The key of a lock. The digest and range scans depend on the order of the fields.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,41 +26,48 @@ pub(crate) struct Lock {
     pub(crate) client: ClientId,
 }
 
-pub(crate) fn put(batch: &mut Batch, locked: &Locked, lock: &Lock) {
-    let mut value = lock.until.0.to_be_bytes().to_vec();
-    store::text::put(&mut value, lock.client.as_str());
-    batch.put(Family::State, &key(locked), &value);
-}
+#[derive(Debug)]
+pub(crate) struct LockSchema;
 
-pub(crate) fn delete(batch: &mut Batch, locked: &Locked) {
-    batch.delete(Family::State, &key(locked));
-}
+impl Schema for LockSchema {
+    type Key = Locked;
+    type Value = Lock;
 
-pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(Locked, Lock)) -> Result<(), Error> {
-    let from = [store::prefix::QUEUE_LOCK];
-    let below = [store::prefix::QUEUE_LOCK + 1];
-    kv.scan(Family::State, &from, &below, &mut |key, value| {
-        let parsed = parse(&key[1..], value);
-        let (locked, lock) = parsed.map_err(|problem| corrupt("queue lock", problem, key))?;
-        visit(locked, lock);
-        Ok(ControlFlow::Continue(()))
-    })
-}
+    const PREFIX: u8 = store::prefix::QUEUE_LOCK;
+    const RECORD: &'static str = "queue lock";
 
-fn key(locked: &Locked) -> Vec<u8> {
-    let Locked { group, queue } = locked;
-    let mut key = vec![store::prefix::QUEUE_LOCK];
-    store::text::put(&mut key, group.as_str());
-    store::text::put(&mut key, queue.topic.as_str());
-    key.put_u32(queue.id.0);
-    key
-}
+    fn time(lock: &Lock) -> Timestamp {
+        lock.until
+    }
 
-fn parse(mut key: &[u8], mut value: &[u8]) -> Result<(Locked, Lock), &'static str> {
-    let group = store::text::name(&mut key)?;
-    let topic = store::text::name(&mut key)?;
-    let id = QueueId(key.try_get_u32().map_err(|_| "key is too short")?);
-    let until = Timestamp(value.try_get_u64().map_err(|_| "value is too short")?);
-    let client = store::text::name(&mut value)?;
-    Ok((Locked { group, queue: Queue { topic, id } }, Lock { until, client }))
+    fn key_bytes(Locked { group, queue }: &Locked) -> impl AsRef<[u8]> {
+        let mut key = vec![Self::PREFIX];
+        store::text::put(&mut key, group.as_str());
+        store::text::put(&mut key, queue.topic.as_str());
+        key.put_u32(queue.id.0);
+        key
+    }
+
+    fn value_bytes(lock: &Lock) -> impl AsRef<[u8]> {
+        let mut value = lock.until.0.to_be_bytes().to_vec();
+        store::text::put(&mut value, lock.client.as_str());
+        value
+    }
+
+    fn parse(key: &[u8], mut value: &[u8]) -> Result<(Locked, Lock), &'static str> {
+        let mut key = &key[1..];
+        let group = store::text::name(&mut key)?;
+        let topic = store::text::name(&mut key)?;
+        let id = QueueId(key.try_get_u32().map_err(|_| "key is too short")?);
+
+        let until = Timestamp(value.try_get_u64().map_err(|_| "value is too short")?);
+        let client = store::text::name(&mut value)?;
+        Ok((Locked { group, queue: Queue { topic, id } }, Lock { until, client }))
+    }
+
+    fn fold(fold: DigestHasher, Locked { group, queue }: &Locked, lock: &Lock) -> DigestHasher {
+        let names = [group.as_str(), queue.topic.as_str(), lock.client.as_str()];
+        let fold = names.iter().fold(fold, |fold, name| fold.bytes(name.as_bytes()));
+        fold.word(queue.id.0.into()).word(lock.until.0)
+    }
 }

@@ -6,16 +6,14 @@
 //! ```
 //! A consumer group is named by a hash, because a broadcasting one has no id.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use proto::{QueueId, Timestamp};
 
-use super::forks::FORK_LIFETIME;
-use crate::machine::base::{DecodeError, DigestHasher, Encoding, Input, layout};
-use crate::store::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
+use super::forks::{FORK_LIFETIME, two_words};
+use crate::machine::base::{DigestHasher, Encoding, ExpiringTable, Input, Schema, layout};
+use crate::store::{Batch, Error, Kv, TopicId, prefix};
 
 /// Beyond this many admissions, the oldest is forgotten, and its reader may be sent back once more.
 const MAX_ADMISSIONS: usize = 1 << 20;
@@ -42,12 +40,6 @@ impl ReaderKey {
     pub fn of_whole_group(self) -> Self {
         Self { is_client: false, id: 0, ..self }
     }
-
-    fn stored(&self) -> BytesMut {
-        let mut key = BytesMut::from(&[prefix::ADMISSION][..]);
-        self.encode(&mut key);
-        key
-    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -56,34 +48,54 @@ struct Admission {
     written: Timestamp,
 }
 
+#[derive(Debug)]
+struct AdmissionSchema;
+
+impl Schema for AdmissionSchema {
+    type Key = ReaderKey;
+    type Value = Admission;
+
+    const PREFIX: u8 = prefix::ADMISSION;
+    const RECORD: &'static str = "admission";
+
+    fn time(admission: &Admission) -> Timestamp {
+        admission.written
+    }
+
+    fn key_bytes(reader: &ReaderKey) -> impl AsRef<[u8]> {
+        let mut key = BytesMut::from(&[Self::PREFIX][..]);
+        reader.encode(&mut key);
+        key
+    }
+
+    fn value_bytes(admission: &Admission) -> impl AsRef<[u8]> {
+        two_words(admission.fork.0, admission.written.0)
+    }
+
+    fn parse(key: &[u8], value: &[u8]) -> Result<(ReaderKey, Admission), &'static str> {
+        let read = |mut record: Input| {
+            let reader = ReaderKey::decode(&mut record)?;
+            let fork = Timestamp(record.u64()?);
+            let written = Timestamp(record.u64()?);
+            record.end((reader, Admission { fork, written }))
+        };
+        read(Input([&key[1..], value].concat().into())).map_err(|_| "key or value is malformed")
+    }
+
+    fn fold(fold: DigestHasher, reader: &ReaderKey, admission: &Admission) -> DigestHasher {
+        let fold = fold.bytes(Self::key_bytes(reader).as_ref());
+        fold.word(admission.fork.0).word(admission.written.0)
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Admissions {
-    by_reader: BTreeMap<ReaderKey, Admission>,
-    by_age: BTreeSet<(Timestamp, ReaderKey)>,
+    by_reader: ExpiringTable<AdmissionSchema>,
 }
 
 impl Admissions {
     pub(crate) fn load(kv: &dyn Kv) -> Result<Self, Error> {
-        let mut all = Self::default();
-        kv.scan(
-            Family::State,
-            &[prefix::ADMISSION],
-            &[prefix::ADMISSION + 1],
-            &mut |key, value| {
-                let record = Input(Bytes::from([&key[1..], value].concat()));
-                let read = all.read(record).map(ControlFlow::Continue);
-                read.map_err(|_| corrupt("admission", "key or value is malformed", key))
-            },
-        )?;
-        Ok(all)
-    }
-
-    fn read(&mut self, mut record: Input) -> Result<(), DecodeError> {
-        let reader = ReaderKey::decode(&mut record)?;
-        let fork = Timestamp(record.u64()?);
-        let written = Timestamp(record.u64()?);
-        self.insert(reader, Admission { fork, written });
-        record.end(())
+        Ok(Self { by_reader: ExpiringTable::load(kv)? })
     }
 
     /// The time of the last fork that the reader is known to have passed.
@@ -108,9 +120,7 @@ impl Admissions {
     pub fn admit(&mut self, batch: &mut Batch, reader: ReaderKey, fork: Timestamp, now: Timestamp) {
         for key in [reader, reader.of_whole_group()] {
             let fork = fork.max(self.last_fork(key).unwrap_or_default());
-            let value = [fork.0, now.0].map(u64::to_be_bytes);
-            batch.put(Family::State, &key.stored(), value.as_flattened());
-            self.insert(key, Admission { fork, written: now });
+            self.by_reader.put(batch, key, Admission { fork, written: now });
         }
 
         self.expire(batch, now);
@@ -120,11 +130,9 @@ impl Admissions {
     pub(crate) fn expire(&mut self, batch: &mut Batch, now: Timestamp) {
         for _ in 0..EXPIRY_STEP {
             let is_full = self.by_reader.len() > MAX_ADMISSIONS;
-            match self.by_age.first() {
-                Some(&(written, reader)) if is_full || written.plus(FORK_LIFETIME) < now => {
-                    self.remove(batch, reader);
-                }
-                Some(_) | None => return,
+            let is_due = |written: Timestamp| is_full || written.plus(FORK_LIFETIME) < now;
+            if self.by_reader.pop_oldest_if(batch, is_due).is_none() {
+                return;
             }
         }
     }
@@ -134,28 +142,11 @@ impl Admissions {
         while let Some((&reader, _)) = self.by_reader.range(first..).next()
             && reader.topic == topic
         {
-            self.remove(batch, reader);
+            self.by_reader.delete(batch, &reader);
         }
     }
 
-    fn insert(&mut self, reader: ReaderKey, admission: Admission) {
-        if let Some(previous) = self.by_reader.insert(reader, admission) {
-            self.by_age.remove(&(previous.written, reader));
-        }
-        self.by_age.insert((admission.written, reader));
-    }
-
-    fn remove(&mut self, batch: &mut Batch, reader: ReaderKey) {
-        if let Some(admission) = self.by_reader.remove(&reader) {
-            self.by_age.remove(&(admission.written, reader));
-            batch.delete(Family::State, &reader.stored());
-        }
-    }
-
-    pub(crate) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
-        for (reader, admission) in &self.by_reader {
-            fold = fold.bytes(&reader.stored()).word(admission.fork.0).word(admission.written.0);
-        }
-        fold
+    pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
+        self.by_reader.fold(fold)
     }
 }

@@ -11,7 +11,7 @@
 //! value  count 2 | { consumer group hash 8 | client hash 8 }, from feature level 11
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use bytes::{Buf, BufMut, Bytes};
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::former_readers::FormerReaders;
-use crate::machine::base::{DigestHasher, Encoding};
+use crate::machine::base::{DigestHasher, Encoding, ExpiringTable, Schema};
 use crate::store::{Batch, Error, Family, Kv, TopicId, corrupt, prefix};
 
 /// How long a consumer may be away, and still be found to have an offset from before a fork.
@@ -29,6 +29,7 @@ const MAX_DELETIONS: usize = 65_536;
 /// Beyond this many former readers of all deleted topics, no further list is recorded.
 const MAX_FORMER_READERS: usize = 1 << 20;
 const RESUMPTION_KEY: [u8; 1] = [prefix::RESUMPTION];
+const MALFORMED: &str = "key or value is malformed";
 
 /// The point at which the messages of a queue part from those of another history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,10 +58,43 @@ struct Deletion {
     end: QueueOffset,
 }
 
+#[derive(Debug)]
+struct DeletionSchema;
+
+impl Schema for DeletionSchema {
+    type Key = Topic;
+    type Value = Deletion;
+
+    const PREFIX: u8 = prefix::DELETION_FORK;
+    const RECORD: &'static str = "fork";
+
+    fn time(deletion: &Deletion) -> Timestamp {
+        deletion.time
+    }
+
+    fn key_bytes(topic: &Topic) -> impl AsRef<[u8]> {
+        [&[Self::PREFIX], topic.as_str().as_bytes()].concat()
+    }
+
+    fn value_bytes(deletion: &Deletion) -> impl AsRef<[u8]> {
+        two_words(deletion.time.0, deletion.end.0)
+    }
+
+    fn parse(key: &[u8], mut value: &[u8]) -> Result<(Topic, Deletion), &'static str> {
+        let topic = parse_topic(&key[1..]).ok_or(MALFORMED)?;
+        let time = Timestamp(value.try_get_u64().map_err(|_| MALFORMED)?);
+        let end = QueueOffset(value.try_get_u64().map_err(|_| MALFORMED)?);
+        Ok((topic, Deletion { time, end }))
+    }
+
+    fn fold(fold: DigestHasher, topic: &Topic, deletion: &Deletion) -> DigestHasher {
+        fold.bytes(topic.as_str().as_bytes()).word(deletion.time.0).word(deletion.end.0)
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Forks {
-    deletions: BTreeMap<Topic, Deletion>,
-    deletions_by_time: BTreeSet<(Timestamp, Topic)>,
+    deletions: ExpiringTable<DeletionSchema>,
     /// Each list belongs to the topic's entry in `deletions`.
     former_readers: BTreeMap<Topic, FormerReaders>,
     former_reader_count: usize,
@@ -71,17 +105,18 @@ pub struct Forks {
 
 impl Forks {
     pub(crate) fn load(kv: &dyn Kv) -> Result<Self, Error> {
-        let mut forks = Self::default();
+        let mut forks = Self { deletions: ExpiringTable::load(kv)?, ..Self::default() };
+
         let end = [prefix::RESTORE_FORK + 1];
-        kv.scan(Family::State, &[prefix::DELETION_FORK], &end, &mut |key, value| {
-            let read = forks.read(key, value).map(ControlFlow::Continue);
-            read.ok_or_else(|| corrupt("fork", "key or value is malformed", key))
+        kv.scan(Family::State, &[prefix::RESTORE_FORK], &end, &mut |key, value| {
+            let read = forks.read_restore(&key[1..], value).map(ControlFlow::Continue);
+            read.ok_or_else(|| corrupt("fork", MALFORMED, key))
         })?;
 
         let end = [prefix::FORMER_READERS + 1];
         kv.scan(Family::State, &[prefix::FORMER_READERS], &end, &mut |key, value| {
             let read = forks.read_former_readers(&key[1..], value).map(ControlFlow::Continue);
-            read.ok_or_else(|| corrupt("former readers", "key or value is malformed", key))
+            read.ok_or_else(|| corrupt("former readers", MALFORMED, key))
         })?;
 
         if let Some(value) = kv.get(Family::State, &RESUMPTION_KEY)? {
@@ -91,16 +126,7 @@ impl Forks {
         Ok(forks)
     }
 
-    fn read(&mut self, mut key: &[u8], mut value: &[u8]) -> Option<()> {
-        if key.try_get_u8().ok()? == prefix::DELETION_FORK {
-            let topic: Topic = str::from_utf8(key).ok()?.parse().ok()?;
-            let time = Timestamp(value.try_get_u64().ok()?);
-            let end = QueueOffset(value.try_get_u64().ok()?);
-            self.deletions_by_time.insert((time, topic.clone()));
-            self.deletions.insert(topic, Deletion { time, end });
-            return Some(());
-        }
-
+    fn read_restore(&mut self, mut key: &[u8], mut value: &[u8]) -> Option<()> {
         let ends = self.restores.entry(Timestamp(key.try_get_u64().ok()?)).or_default();
         while value.has_remaining() {
             let topic = TopicId(value.try_get_u32().ok()?);
@@ -111,7 +137,7 @@ impl Forks {
     }
 
     fn read_former_readers(&mut self, name: &[u8], value: &[u8]) -> Option<()> {
-        let topic: Topic = str::from_utf8(name).ok()?.parse().ok()?;
+        let topic = parse_topic(name)?;
         let readers = FormerReaders::from_bytes(Bytes::copy_from_slice(value)).ok()?;
 
         self.former_reader_count += readers.as_slice().len();
@@ -166,16 +192,12 @@ impl Forks {
         // A consumer may have missed the previous deletion too.
         if let Some(previous) = self.deletions.get(topic) {
             end = end.max(previous.end);
-            self.deletions_by_time.remove(&(previous.time, topic.clone()));
         }
         if end == QueueOffset(0) {
             return;
         }
 
-        let value = [time.0, end.0].map(u64::to_be_bytes);
-        batch.put(Family::State, &deletion_key(topic), value.as_flattened());
-        self.deletions.insert(topic.clone(), Deletion { time, end });
-        self.deletions_by_time.insert((time, topic.clone()));
+        self.deletions.put(batch, topic.clone(), Deletion { time, end });
     }
 
     /// Does nothing if the topic was deleted again since, or if the list would exceed a limit.
@@ -232,21 +254,16 @@ impl Forks {
             oldest.remove();
         }
 
-        while let Some((time, topic)) = self.deletions_by_time.first()
-            && (time.plus(FORK_LIFETIME) < now || self.deletions.len() > MAX_DELETIONS)
-        {
-            let topic = topic.clone();
-            batch.delete(Family::State, &deletion_key(&topic));
-            self.deletions.remove(&topic);
-            self.deletions_by_time.pop_first();
+        loop {
+            let is_full = self.deletions.len() > MAX_DELETIONS;
+            let is_due = |time: Timestamp| is_full || time.plus(FORK_LIFETIME) < now;
+            let Some(topic) = self.deletions.pop_oldest_if(batch, is_due) else { break };
             self.remove_former_readers(batch, &topic);
         }
     }
 
     pub(crate) fn fold(&self, mut fold: DigestHasher) -> DigestHasher {
-        for (topic, deletion) in &self.deletions {
-            fold = fold.bytes(topic.as_str().as_bytes()).word(deletion.time.0).word(deletion.end.0);
-        }
+        fold = self.deletions.fold(fold);
         for (topic, readers) in &self.former_readers {
             fold = fold.bytes(topic.as_str().as_bytes()).bytes(&readers.to_bytes());
         }
@@ -257,8 +274,16 @@ impl Forks {
     }
 }
 
-fn deletion_key(topic: &Topic) -> Vec<u8> {
-    [&[prefix::DELETION_FORK], topic.as_str().as_bytes()].concat()
+/// The value of a record with two numbers. It needs no allocation.
+pub(super) fn two_words(first: u64, second: u64) -> [u8; 16] {
+    let mut value = [0; 16];
+    value[..8].copy_from_slice(&first.to_be_bytes());
+    value[8..].copy_from_slice(&second.to_be_bytes());
+    value
+}
+
+fn parse_topic(name: &[u8]) -> Option<Topic> {
+    str::from_utf8(name).ok()?.parse().ok()
 }
 
 fn former_readers_key(topic: &Topic) -> Vec<u8> {

@@ -6,9 +6,10 @@
 //! value  version 8
 //! ```
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use proto::Timestamp;
 
-use crate::store::{Batch, Error, Family, Kv, corrupt, prefix};
+use crate::machine::base::{DigestHasher, Schema};
+use crate::store::prefix;
 
 /// The numbers are persisted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,24 +21,38 @@ pub enum Kind {
     ClientQuota = 4,
 }
 
-pub(crate) fn put(batch: &mut Batch, kind: Kind, name: &str, version: u64) {
-    batch.put(Family::State, &key(kind, name), &version.to_be_bytes());
-}
+#[derive(Debug)]
+pub(crate) struct TombstoneSchema;
 
-pub(crate) fn delete(batch: &mut Batch, kind: Kind, name: &str) {
-    batch.delete(Family::State, &key(kind, name));
-}
+impl Schema for TombstoneSchema {
+    type Key = (Kind, String);
+    type Value = u64;
 
-pub(crate) fn load(kv: &dyn Kv) -> Result<BTreeMap<(Kind, String), u64>, Error> {
-    let mut versions = BTreeMap::new();
-    kv.scan(Family::State, &[prefix::TOMBSTONE], &[prefix::TOMBSTONE + 1], &mut |key, value| {
-        let invalid = |problem| corrupt("tombstone", problem, key);
-        let subject = parse_key(key).ok_or_else(|| invalid("key is not readable"))?;
-        let version = value.try_into().map_err(|_| invalid("value has a wrong length"))?;
-        versions.insert(subject, u64::from_be_bytes(version));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(versions)
+    const PREFIX: u8 = prefix::TOMBSTONE;
+    const RECORD: &'static str = "tombstone";
+
+    /// Versions are times.
+    fn time(version: &u64) -> Timestamp {
+        Timestamp(*version)
+    }
+
+    fn key_bytes((kind, name): &Self::Key) -> impl AsRef<[u8]> {
+        key(*kind, name)
+    }
+
+    fn value_bytes(version: &u64) -> impl AsRef<[u8]> {
+        version.to_be_bytes()
+    }
+
+    fn parse(key: &[u8], value: &[u8]) -> Result<(Self::Key, u64), &'static str> {
+        let subject = parse_key(key).ok_or("key is not readable")?;
+        let version = value.try_into().map_err(|_| "value has a wrong length")?;
+        Ok((subject, u64::from_be_bytes(version)))
+    }
+
+    fn fold(fold: DigestHasher, (kind, name): &Self::Key, version: &u64) -> DigestHasher {
+        fold.word(*kind as u64).bytes(name.as_bytes()).word(*version)
+    }
 }
 
 fn key(kind: Kind, name: &str) -> Vec<u8> {
