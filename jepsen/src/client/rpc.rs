@@ -29,6 +29,7 @@ pub struct Rpc {
     messaging: MessagingServiceClient<Channel>,
     channel: Channel,
     credentials: Option<Credentials>,
+    language: &'static str,
 }
 
 /// Signs each request, if there are credentials.
@@ -77,13 +78,27 @@ impl Rpc {
         let messaging = MessagingServiceClient::new(channel.clone())
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
-        Self { client_id: client_id.to_owned(), address, messaging, channel, credentials: None }
+        Self {
+            client_id: client_id.to_owned(),
+            address,
+            messaging,
+            channel,
+            credentials: None,
+            language: "RUST",
+        }
     }
 
     /// Signs all calls with these credentials, except those of [`Self::admin`].
     #[must_use]
     pub fn signing(self, credentials: Option<Credentials>) -> Self {
         Self { credentials, ..self }
+    }
+
+    /// Claims to be the official client of another language, such as `GOLANG`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_language(self, language: &'static str) -> Self {
+        Self { language, ..self }
     }
 
     /// A client with the same credentials and another id, on a new connection.
@@ -113,7 +128,7 @@ impl Rpc {
         let mut request = Request::new(message);
         let headers = request.metadata_mut();
         headers.insert("x-mq-client-id", self.client_id.parse().expect("ids are ASCII"));
-        headers.insert("x-mq-language", "RUST".parse().expect("ASCII"));
+        headers.insert("x-mq-language", self.language.parse().expect("ASCII"));
         headers.insert("x-mq-client-version", "5.0.7".parse().expect("ASCII"));
         if let Some(credentials) = &self.credentials {
             credentials.sign(headers);

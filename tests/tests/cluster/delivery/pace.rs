@@ -29,6 +29,8 @@ struct Site {
     producer: Producer,
     kind: MessageType,
     sent: Cell<u64>,
+    /// The language that new members claim.
+    language: &'static str,
 }
 
 impl Site {
@@ -38,7 +40,7 @@ impl Site {
         group(&cluster, GROUP, is_ordered, 3).await;
 
         let producer = cluster.producer(TOPIC);
-        Self { cluster, producer, kind, sent: Cell::new(0) }
+        Self { cluster, producer, kind, sent: Cell::new(0), language: "JAVA" }
     }
 
     async fn send(&self, count: usize) {
@@ -59,7 +61,7 @@ impl Site {
     }
 
     fn new_member(&self) -> Rpc {
-        self.cluster.nodes[0].rpc()
+        self.cluster.nodes[0].rpc().in_language(self.language)
     }
 
     async fn await_long_polls(&self, count: u32) {
@@ -147,6 +149,13 @@ async fn a_member_that_keeps_up_gets_more_and_a_new_one_beside_it_does_not() {
 async fn a_member_that_does_not_acknowledge_gets_the_usual_batch() {
     let site = Site::start(MessageType::Normal, false).await;
     assert_eq!(site.size_after_quick_round(false).await, USUAL_BATCH);
+    site.cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_go_client_keeps_the_usual_batch() {
+    let site = Site { language: "GOLANG", ..Site::start(MessageType::Normal, false).await };
+    assert_eq!(site.size_after_quick_round(true).await, USUAL_BATCH);
     site.cluster.finish().await;
 }
 

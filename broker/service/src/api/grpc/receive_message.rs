@@ -12,6 +12,7 @@ use futures::Stream;
 use gateway_core::settings::PUSH_BATCH;
 use gateway_core::{Caller, LeaderError, ReceiveStream, status::refusal};
 use proto::clock::{self, wall_now};
+use proto::v2::Language;
 use proto::v2::receive_message_response::Content;
 use proto::v2::{self, ReceiveMessageRequest, ReceiveMessageResponse};
 use proto::{ConsumerGroup, QueueId, Topic, limits, tag_hash};
@@ -38,7 +39,8 @@ impl BrokerAdapter {
             return Err(status::leader_error(&error));
         }
         let start = Instant::now();
-        let asked = usize::try_from(request.batch_size).unwrap_or(0).min(PUSH_BATCH);
+        let largest = largest_push_batch(caller.language);
+        let asked = usize::try_from(request.batch_size).unwrap_or(0).min(largest);
         let poll = match parse(&self.broker, caller, request, start) {
             Ok(poll) => poll,
             Err(error) => {
@@ -56,6 +58,12 @@ impl BrokerAdapter {
         tokio::spawn(serve(Arc::clone(&self.broker), poll, asked, caller.bulk_receive, result));
         Ok(Box::pin(ResponseStream { state: State::Waiting(response) }))
     }
+}
+
+/// The most messages in a response to a push consumer that keeps up. Large responses fill the Go
+/// client's cache, and it then pauses for a second, which costs more than they save.
+fn largest_push_batch(language: Language) -> usize {
+    if language == Language::Golang { limits::RECEIVE_BATCH } else { PUSH_BATCH }
 }
 
 fn parse(
