@@ -152,5 +152,6 @@ class SharedMachines(unittest.TestCase):
             for name in ["raftmq-broker.service", "raftmq-broker@.service"]
         )
 
-        self.assertEqual({line.split("=")[0] for line in first - template}, {"Description", "RuntimeDirectory", "ExecStart", "StateDirectory"})
+        self.assertEqual({line.split("=")[0] for line in first - template}, {"Description", "RuntimeDirectory", "Environment", "ExecStart", "StateDirectory"})
+        self.assertIn("Environment=RUNTIME_DIRECTORY=/run/raftmq-broker@%i", template)
         self.assertEqual({line for line in template - first if "%i" not in line}, {"Slice=system.slice"})
