@@ -151,7 +151,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.node_id }} has no running standby, so a failover leaves its queues behind: see standby-routes.md"
+          summary: "{{ $labels.node_id }} has no running standby, so a failover leaves its queues behind: see standby-reference.md"
       - alert: ReplicaSuperseded
         expr: max by (cluster, node_id) (raftmq_superseded) > 0
         for: 1m

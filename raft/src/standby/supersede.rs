@@ -202,7 +202,7 @@ pub(super) fn update_waiting(shared: &Shared) {
         tracing::warn!(
             %address,
             "the other region was resumed or restored later, or this one was stopped unused, so this \
-             one does not take over (docs/operations/standby-conflicts.md)"
+             one does not take over (docs/operations/standby.md#two-active-regions)"
         );
     }
     regions.set_waiting(prevailing.is_some());
