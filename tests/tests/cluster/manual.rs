@@ -1,6 +1,7 @@
-//! The manual: its links, its index, the README's commands, and the generated page.
+//! The manual: its links and indexes, the README's commands, translations, and the generated page.
 
 mod readme;
+mod translations;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -25,14 +26,16 @@ restart. `tls.certificate_file` and `tls.certificates` are one setting on both s
 This page is generated: `MANUAL_WRITE=1 make test ONLY=manual::`.
 ";
 
-fn pages_in(directory: &Path) -> Vec<PathBuf> {
+fn files_in(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).expect("a directory");
-    let pages = entries.map(|entry| entry.expect("an entry").path()).flat_map(|path| match path {
-        path if path.is_dir() => pages_in(&path),
-        path if path.extension().is_some_and(|ending| ending == "md") => vec![path],
-        _ => Vec::new(),
-    });
-    pages.collect()
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    paths.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
+}
+
+fn pages_in(directory: &Path) -> Vec<PathBuf> {
+    let mut files = files_in(directory);
+    files.retain(|file| file.extension().is_some_and(|ending| ending == "md"));
+    files
 }
 
 /// The lines outside code blocks.
@@ -87,7 +90,8 @@ fn every_link_has_its_target() {
 fn an_index_links_to_every_page() {
     let manual = repository().join("docs").canonicalize().expect("the manual");
     let index = manual.join("README.md");
-    let linked = [links(&index), links(&manual.join("decisions/README.md"))].concat();
+    let indexes = ["README.md", "internals/README.md", "decisions/README.md", "zh/README.md"];
+    let linked = indexes.map(|index| links(&manual.join(index))).concat();
 
     let mut pages = pages_in(&manual);
     pages.retain(|page| *page != index && !linked.iter().any(|(file, _)| file == page));

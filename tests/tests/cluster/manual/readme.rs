@@ -14,6 +14,7 @@ use tests::scratch::Scratch;
 
 /// A word of at least this many hexadecimal digits is a message id, which differs in each run.
 const MIN_ID_DIGITS: usize = 32;
+const LOCAL_CLUSTER: &str = "mqadmin localCluster";
 
 #[derive(Debug)]
 struct Example {
@@ -145,6 +146,22 @@ fn assert_buildable(line: &str) {
     }
 }
 
+/// Does what `make cluster` does once it has built the binaries.
+async fn start_local_cluster(directory: &Path) -> Shell {
+    // As in all cluster tests, the machine's disk usage must not matter.
+    let line = format!("{LOCAL_CLUSTER} --set=log.disk_high=100 --set=log.disk_full=100");
+    let shell = Shell::start(&line, directory);
+
+    let readme = fs::read_to_string(repository().join("README.md")).expect("the README");
+    for (label, address) in
+        [("RaftMQ is running at", "127.0.0.1:9876"), ("Console:", "http://127.0.0.1:9880/")]
+    {
+        assert!(readme.contains(&format!("`{address}`")), "the README lacks {address}");
+        shell.prints(&format!("{label} {address}")).await;
+    }
+    shell
+}
+
 /// The commands use the default ports, so they get a network namespace.
 #[test]
 fn the_readmes_commands_work() {
@@ -155,17 +172,15 @@ fn the_readmes_commands_work() {
         let mut client_outputs = 0;
         for (at, Example { line, shown }) in readme_commands().into_iter().enumerate() {
             let directory = scratch.path().join(at.to_string());
-            if line.starts_with("make ") || line.starts_with("cargo ") {
+            if line == "make cluster" {
+                assert_buildable(&line);
+                cluster = Some(start_local_cluster(&directory).await);
+            } else if line == LOCAL_CLUSTER {
+                assert!(cluster.is_some(), "`make cluster` has run this already");
+            } else if line.starts_with("make ") || line.starts_with("cargo ") {
                 assert_buildable(&line);
             } else if line.starts_with("broker ") || line.starts_with("namesrv ") {
                 servers.push((line, directory));
-            } else if line.starts_with("mqadmin localCluster") {
-                // As in all cluster tests, the machine's disk usage must not matter.
-                let line = format!("{line} --set=log.disk_high=100 --set=log.disk_full=100");
-                let shell = Shell::start(&line, &directory);
-                shell.prints("RaftMQ is running at 127.0.0.1:9876").await;
-                shell.prints_lines(&shown).await;
-                cluster = Some(shell);
             } else {
                 let mut shell = Shell::start(&line, &directory);
                 shell.succeeds().await;
