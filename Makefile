@@ -52,7 +52,7 @@ CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-unit test-all test-long test-clients test-apps test-backup test-deploy test-machines test-dist test-arm64 test-tutorials lint advisories fix check \
-	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short api-baseline doc dist dist-arm64 package \
+	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short api-baseline doc site dist dist-arm64 package \
 	release portable build programs programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
@@ -68,16 +68,16 @@ cluster: release ## run a local cluster until Ctrl-C (ARGS=flags of mqadmin loca
 install: release ## install the shipped binaries into PREFIX/bin (PREFIX=/usr/local, DESTDIR)
 	@.ci/dist install "$(RELEASE)" "$(DESTDIR)$(PREFIX:~/%=$(HOME)/%)"
 
-dist: portable ## build the release archive, in dist/ of the target directory; with micromamba, for glibc 2.17
+dist: portable site ## build the release archive, in dist/ of the target directory; with micromamba, for glibc 2.17
 	@.ci/packages dist
 	@$(FOR_DIST) .ci/dist check "$(DIST_RELEASE)"
-	@$(FOR_DIST) .ci/dist pack "$(DIST_RELEASE)" "$(TARGET)/dist"
+	@$(FOR_DIST) .ci/dist pack "$(DIST_RELEASE)" "$(TARGET)/dist" "$(TARGET)/site"
 
-dist-arm64: packages ## cross-compile the release archive for ARM64, into the same directory
+dist-arm64: packages site ## cross-compile the release archive for ARM64, into the same directory
 	@.ci/packages dist
 	$(FOR_ARM64) $(BUILD_RELEASE)
 	@$(FOR_ARM64) .ci/dist check "$(ARM64_RELEASE)"
-	@$(FOR_ARM64) .ci/dist pack "$(ARM64_RELEASE)" "$(TARGET)/dist"
+	@$(FOR_ARM64) .ci/dist pack "$(ARM64_RELEASE)" "$(TARGET)/dist" "$(TARGET)/site"
 
 test: programs$(filter -test,-$(PROFILE)) clients ## unit, property, crash and cluster tests (ONLY=part of a test's name, PROFILE=test|release)
 	@$(call RUN_TESTS,$(PROFILE)) $(if $(filter test,$(PROFILE)),--skip=shipped::) $(ONLY)
@@ -138,7 +138,7 @@ jepsen: programs packages-faults ## ten minutes of fault runs, with one round of
 jepsen-short: programs packages-faults ## three short fault runs, as in CI
 	@"$(PROGRAMS)/jepsen" ci --short --store "$(TARGET)/jepsen"
 
-lint: packages ## formatting, linters and type checkers of every language, the released Rust API, and the dependencies
+lint: packages site ## formatting, linters and type checkers of every language, the manual, the released Rust API, and the dependencies
 	$(CARGO) fmt --all --check
 	$(CLIPPY) --all-targets -- -D warnings
 	$(CLIPPY) --test '*' -- -D warnings
@@ -208,6 +208,9 @@ api-baseline: packages ## add the last release of .ci/released to tests/api
 
 doc: packages ## API documentation of all crates
 	RUSTDOCFLAGS="-D warnings" .ci/cargo doc --workspace --no-deps
+
+site: ## the manual as web pages with a search, in site/ of the target directory
+	@.ci/site/build "$(TARGET)/site-tools" "$(TARGET)/site"
 
 release: packages ## the shipped binaries, in release/ of the target directory
 	$(BUILD_RELEASE)

@@ -41,7 +41,10 @@ fn the_tested_build_can_be_shipped_and_one_with_fault_hooks_cannot() {
 fn archive_holds_working_binaries_and_deployment_files() {
     let programs = program("broker").parent().expect("a directory").to_owned();
     let scratch = tempfile::tempdir().expect("a directory");
-    let output = dist(&[Path::new("pack"), &programs, scratch.path()]);
+    let site = tempfile::tempdir().expect("a directory");
+    std::fs::write(site.path().join("index.html"), "").expect("a page");
+
+    let output = dist(&[Path::new("pack"), &programs, scratch.path(), site.path()]);
     assert!(output.status.success(), "{}", output_text(&output));
     let archive = output_text(&output).lines().last().expect("its name").to_owned();
     let sum = Command::new("sha256sum")
@@ -68,6 +71,7 @@ fn archive_holds_working_binaries_and_deployment_files() {
         "deploy/chart/alerts.yml",
         "docs/operations/deploy.md",
         "docs/operations/deploy/chart/alerts.yml",
+        "site/index.html",
     ] {
         assert!(root.join(file).is_file(), "{file} is missing");
     }
