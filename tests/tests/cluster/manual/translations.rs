@@ -47,7 +47,7 @@ fn translations() -> Vec<Translation> {
 /// The lines of the code blocks, without the comments of shell commands, which are translated.
 fn code_lines(page: &str) -> Vec<&str> {
     let lines = page.split("```").skip(1).step_by(2).flat_map(str::lines);
-    lines.map(|line| line.split_once("  # ").map_or(line, |(code, _)| code)).collect()
+    lines.map(|line| line.split_once("# ").map_or(line, |(code, _)| code)).collect()
 }
 
 #[test]
