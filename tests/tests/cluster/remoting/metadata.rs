@@ -307,13 +307,17 @@ async fn a_static_topic_has_one_numbering_across_broker_groups() {
         queues
     );
 
-    // gRPC clients see the physical queues.
+    // gRPC clients see the physical queues. The NameServer can learn of them after the brokers.
     let rpc = cluster.nameservers[0].rpc();
-    let mut queues = rpc.query_route(TOPIC).await.expect("a route").into_iter();
-    let second_of_b =
-        queues.find(|it| it.id == 1 && it.broker.as_ref().is_some_and(|b| b.name == "broker-b"));
-    let pulled =
-        rpc.pull("grpc", &second_of_b.expect("a queue"), 0, std::time::Duration::ZERO).await;
+    let second_of_b = eventually("the NameServer's route is current", ELECTION, async || {
+        let queues = rpc.query_route(TOPIC).await.map_err(|error| error.to_string())?;
+        let found = queues.iter().find(|queue| {
+            queue.id == 1 && queue.broker.as_ref().is_some_and(|broker| broker.name == "broker-b")
+        });
+        found.cloned().ok_or_else(|| format!("{queues:?}"))
+    })
+    .await;
+    let pulled = rpc.pull("grpc", &second_of_b, 0, std::time::Duration::ZERO).await;
     assert_eq!(pulled.expect("messages").0[0].body, "third");
     cluster.finish().await;
 }
