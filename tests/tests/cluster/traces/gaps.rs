@@ -115,7 +115,11 @@ async fn traces_evict_no_message() {
         let receipts = producer.send_batch(batch).await.expect("they are stored");
         last = format!("-i {}", receipts[0].message_id());
     }
-    assert_gap(&Timeline::of(&cluster, &last).await, "log.retention_bytes");
+
+    // The batches can overflow the trace buffer, which is a gap with another cause. A query empties it.
+    assert!(Timeline::of(&cluster, &last).await.may_have_gaps());
+    let after_batches = send(&producer).await;
+    assert_gap(&Timeline::of(&cluster, &after_batches).await, "log.retention_bytes");
 
     // A round of retention has run once this topic's message has expired.
     admin(&cluster, "updateTopic -t marker -w 1 -r 1 --retentionMs 1").await;
