@@ -27,6 +27,14 @@ const MIN_BLIND_TIME: Duration = Duration::from_secs(1);
 const MIN_BLIND_LISTS: u32 = 12;
 const MAX_BLIND_TIME: Duration = Duration::from_secs(5);
 
+/// The purpose of a rebalance that is forced without a report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    DropQueues,
+    /// The client sends a heartbeat when it drops any topic, and can be asked for a report then.
+    Heartbeat,
+}
+
 /// Omits the client until it has dropped the `lost` queues, and notifies it until it holds all those
 /// of the report `before` again.
 pub(super) async fn force(
@@ -44,7 +52,7 @@ pub(super) async fn force(
     let mut result = drop_and_restore(consumer, lost, suspects, before).await;
     if result == Err(NoReport::Refused) {
         if consumer.omissions().is_some() {
-            omit_blindly(consumer).await;
+            omit_blindly(consumer, Goal::DropQueues).await;
         }
         result = Ok(());
     }
@@ -52,23 +60,28 @@ pub(super) async fn force(
     result
 }
 
-/// The same for a client that gives no report. It also makes the client send a heartbeat.
-pub(super) async fn force_blindly(consumer: &Consumer, reason: &str) {
+/// The same for a client that gives no report.
+pub(super) async fn force_blindly(consumer: &Consumer, goal: Goal, reason: &str) {
     if !consumer.announce_rebalance(reason) {
         return;
     }
 
-    omit_blindly(consumer).await;
+    omit_blindly(consumer, goal).await;
     stop_omitting(consumer);
 }
 
-async fn omit_blindly(consumer: &Consumer) {
+async fn omit_blindly(consumer: &Consumer, goal: Goal) {
     consumer.set_check(Check::Omitting(0));
     let started = Instant::now();
     while started.elapsed() < MAX_BLIND_TIME && !consumer.is_slow() {
         consumer.notify_if_due();
         sleep(NOTIFICATION_INTERVAL).await;
 
+        // Other broker groups still list the client, so it takes its queues and drops them again
+        // while it is omitted here. Each time, it repeats the messages that it has not committed.
+        if goal == Goal::Heartbeat && consumer.is_member() {
+            break;
+        }
         if started.elapsed() >= MIN_BLIND_TIME && consumer.omissions() >= Some(MIN_BLIND_LISTS) {
             break;
         }

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::{
     checks::Check,
     consumer::Consumer,
-    rebalance,
+    rebalance::{self, Goal},
     replicas::PULL_TIMEOUT,
     running_info::{HeldQueue, Library, NoReport, Report},
     suspects::Suspects,
@@ -137,7 +137,8 @@ async fn first_report(consumer: &mut Consumer) -> Result<Report, NoReport> {
         Ok(_) | Err(NoReport::Failed) => return result,
     };
     if let Some(reason) = sign_of_loss {
-        rebalance::force_blindly(consumer, reason).await;
+        let goal = if follows_crash(consumer) { Goal::DropQueues } else { Goal::Heartbeat };
+        rebalance::force_blindly(consumer, goal, reason).await;
     }
     consumer.report_patiently().await
 }

@@ -20,6 +20,8 @@ use crate::delivery::admin;
 const CRASH_NOTICED: &str = "checking its consumers for lost pulls";
 /// Several times the longest that a replica waits before it forces a rebalance on Java.
 const QUIET_TIME: Duration = Duration::from_secs(4);
+/// A client that gives no sign of a rebalance is omitted from this many member lists.
+const BLIND_LISTS: u32 = 12;
 
 /// The tests dial the replicas themselves, as a balancer at that address would.
 async fn behind_a_shared_address() -> Cluster {
@@ -164,6 +166,9 @@ async fn a_go_consumer_that_no_replica_knows_is_made_to_register() {
     let mut consumer = Consumer::reconnect(node.addresses.client, "GO").await;
     consumer.commit().await;
     assert_resumes(&mut consumer, &node).await;
+
+    // With several broker groups, each list after its heartbeat could repeat messages.
+    assert!(consumer.omissions < BLIND_LISTS, "{} lists omitted it", consumer.omissions);
     cluster.finish().await;
 }
 
