@@ -119,8 +119,12 @@ async fn a_quiet_replica_flushes_its_state() {
         let paths = files.map(|file| file.unwrap().path());
         paths.filter(|path| path.extension().is_some_and(|it| it == "sst")).collect::<BTreeSet<_>>()
     };
+
+    // A replica flushes when it applies its first entries, which must not include the message.
+    aging.cluster.replicas_agree().await;
     aging.cluster.producer(TOPIC).send(1, 1).await;
     aging.cluster.replicas_agree().await;
+
     let before: Vec<_> = aging.cluster.nodes.iter().map(|node| tables(node)).collect();
     aging.shift_to(600);
     for (node, before) in aging.cluster.nodes.iter().zip(before) {
