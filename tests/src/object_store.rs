@@ -1,6 +1,7 @@
 //! S3-compatible servers, which `.ci/object-stores` installs. They have fixed ports, and belong in
 //! a network namespace with nothing but loopback.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,6 +16,10 @@ pub const ADDRESS: &str = "127.0.0.1:9000";
 pub const WITH_KEYS: [&str; 4] =
     ["env", "-i", "AWS_ACCESS_KEY_ID=raftmq", "AWS_SECRET_ACCESS_KEY=raftmq-secret"];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// SeaweedFS reaches its own parts through Unix sockets in `/tmp`, which network namespaces share.
+/// Two of them would serve each other's requests, so each holds this lock.
+const SEAWEEDFS_LOCK: &str = "/tmp/seaweedfs-raftmq.lock";
+const LOCK_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A running server with the bucket `backups`.
 #[derive(Debug)]
@@ -22,6 +27,8 @@ pub struct ObjectStore {
     pub process: Process,
     endpoint: String,
     scratch: Scratch,
+    /// Released after `process` has ended.
+    _lock: Option<File>,
 }
 
 impl ObjectStore {
@@ -44,9 +51,14 @@ impl ObjectStore {
     }
 
     pub async fn seaweedfs() -> Self {
+        let lock = File::create(SEAWEEDFS_LOCK).expect("a lock file");
+        let try_lock = async || lock.try_lock().map_err(|error| error.to_string());
+        eventually("no other SeaweedFS runs", LOCK_TIMEOUT, try_lock).await;
+
         let arguments = "server -s3 -s3.port=9000 -s3.port.iceberg=0 -ip=127.0.0.1 -dir=. \
                          -master.volumeSizeLimitMB=256 -volume.max=100";
-        Self::start("weed", &Vec::from_iter(arguments.split(' ')), &[], "http").await
+        let store = Self::start("weed", &Vec::from_iter(arguments.split(' ')), &[], "http").await;
+        Self { _lock: Some(lock), ..store }
     }
 
     async fn start(name: &str, arguments: &[&str], environment: &[&str], scheme: &str) -> Self {
@@ -60,7 +72,8 @@ impl ObjectStore {
         let prefix = [&["env", "-C", &dir][..], &WITH_KEYS, &[&home], environment].concat();
         process.set_prefix(prefix.into_iter().map(str::to_owned).collect());
         process.start();
-        let store = Self { process, endpoint: format!("{scheme}://{ADDRESS}"), scratch };
+        let endpoint = format!("{scheme}://{ADDRESS}");
+        let store = Self { process, endpoint, scratch, _lock: None };
         let create =
             async || store.curl("", &["-XPUT"]).await.map_err(|why| why + &store.process.tail());
         eventually("the bucket is created", START_TIMEOUT, create).await;
