@@ -96,6 +96,9 @@ final class Messages {
     producer.send(message(stage, "late", "DELAY=1"), queue);
     var reader = reader(stage);
     at(reader, queue, 2);
+    // The client refuses SQL until a heartbeat has told it the broker's version.
+    var client = reader.getDefaultMQPullConsumerImpl().getRebalanceImpl().getmQClientFactory();
+    Stage.until("a heartbeat", () -> client.sendHeartbeatToBroker(0, queue.getBrokerName(), stage.master()), true);
     Map<String, String> filters =
         Map.of(
             "key", "KEYS = 'k1'",

@@ -96,6 +96,9 @@ final class Monitoring {
     consumer.setPollNameServerInterval(500);
     var received = Stage.collect(consumer);
     Stage.until("a member", () -> admin.examineConsumerConnectionInfo(name).getConnectionSet().size(), 1);
+    // RocketMQ's consumer skips a message that is sent while it looks for its start.
+    var rebalance = consumer.getDefaultMQPushConsumerImpl().getRebalanceImpl();
+    Stage.until("the queue is taken", () -> rebalance.getProcessQueueTable().containsKey(queue), true);
     admin.updateConsumeOffset(master, name, new MessageQueue(former, "broker-a", 0), 0);
     var message = stage.message("m");
     message.setTags("paid");
