@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::Instant};
 
 use futures::future::BoxFuture;
 use proto::{
-    BrokerName,
+    BrokerName, Topic,
     limits::GRPC_BYTES,
     placement_rpc::{
         FindKeysRequest, FindKeysResponse, GetProgressRequest, GetProgressResponse, handover_client,
@@ -18,7 +18,9 @@ use super::{
     operation::Operation,
     retry::{Failure, Retry},
 };
-use crate::{Caller, HOLD, Local, RemoteDirectory, status::Refusal, transport::Transport};
+use crate::{
+    Caller, HOLD, Local, RemoteDirectory, TopicRoute, status::Refusal, transport::Transport,
+};
 
 /// Calls `raftmq.placement.v1.Handover` at a leader. Each call returns by its deadline, and at once
 /// if the broker group has no leader.
@@ -27,6 +29,11 @@ pub struct HandoverClient(Forwarder);
 impl HandoverClient {
     pub fn new(transport: Transport, directory: Arc<RemoteDirectory>) -> Self {
         Self(Forwarder::without_broker(transport, directory))
+    }
+
+    /// The topic's route, which any of its broker groups may have changed.
+    pub fn route(&self, topic: &Topic) -> Option<Arc<TopicRoute>> {
+        self.0.directory.topic(topic)
     }
 
     pub fn get_progress<'a>(

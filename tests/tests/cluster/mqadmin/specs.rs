@@ -13,6 +13,7 @@ use super::shell::{Shell, assert_has};
 use crate::remoting::send;
 
 const NO_PERMISSION: i32 = 16;
+const INVALID_PARAMETER: i32 = 29;
 const FILE: &str = "\
 topics:
   shop-chat:
@@ -210,10 +211,18 @@ async fn a_broker_group_that_missed_a_change_catches_up() {
     let mut client = eventually("it has the new queues", CATCH_UP, async || {
         node.is_ready().await.then_some(()).ok_or("it is not ready")?;
         let mut client = Connection::open(node.addresses.client).await;
+        let route = client.call(Frame::new(105).with("topic", "orders")).await;
+        let is_routed = String::from_utf8_lossy(&route.body).contains(r#""writeQueueNums":5"#);
         let response = client.call(send("orders", "new").with("e", 4).with("n", "broker-b")).await;
+
+        // No producer would try another queue after that code.
+        assert!(!is_routed || response.code != INVALID_PARAMETER, "{response:?}");
         if response.code == 0 { Ok(client) } else { Err(response.remark) }
     })
     .await;
+    let unknown_queue = send("orders", "new").with("e", 5).with("n", "broker-b");
+    assert_eq!(client.call(unknown_queue).await.code, INVALID_PARAMETER);
+
     let mut pull = Frame::new(11);
     for (key, value) in [
         ("consumerGroup", "billing"),

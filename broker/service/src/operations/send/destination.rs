@@ -113,13 +113,29 @@ impl SendOps {
         });
         let (accepting, queues) = found.ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
         if queue.id.0 >= accepting {
-            // Producers try another broker after this error.
+            // Producers try another broker after these errors.
             let was_closed = queue.id.0 < queues.counts.read.max(queues.last_write);
-            return if was_closed { Err(Error::NotWritable(topic)) } else { Ok(queue.clone()) };
+            if was_closed {
+                return Err(Error::NotWritable(topic));
+            }
+            if self.is_routed(queue) {
+                return Err(PlacementError::Unconfirmed.into());
+            }
+            return Ok(queue.clone());
         }
         if config.queues == 0 {
             config.queues = queues.last_write.min(accepting);
         }
         Ok(Queue { topic, id: QueueId(queue.id.0 % queues.counts.read.max(1)) })
+    }
+
+    /// Whether routes give this broker group the queue. They do as soon as any broker group has the
+    /// change that adds it.
+    fn is_routed(&self, queue: &Queue) -> bool {
+        let route = self.handover.peers.get().and_then(|peers| peers.route(&queue.topic));
+        let Some(route) = route else { return false };
+
+        let own = route.placement.iter().find(|(name, _)| name == self.replica.name());
+        own.is_some_and(|(_, queues)| queue.id.0 < *queues)
     }
 }
