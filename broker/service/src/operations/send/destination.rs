@@ -113,13 +113,10 @@ impl SendOps {
         });
         let (accepting, queues) = found.ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
         if queue.id.0 >= accepting {
-            // Producers try another broker after these errors.
+            // Producers try another broker after this error, and no access point holds their send.
             let was_closed = queue.id.0 < queues.counts.read.max(queues.last_write);
-            if was_closed {
+            if was_closed || self.is_routed(queue) {
                 return Err(Error::NotWritable(topic));
-            }
-            if self.is_routed(queue) {
-                return Err(PlacementError::Unconfirmed.into());
             }
             return Ok(queue.clone());
         }
