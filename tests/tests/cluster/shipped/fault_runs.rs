@@ -23,7 +23,11 @@ fn programs() -> PathBuf {
 }
 
 fn arguments<'a>(more: &[&'a str], store: &'a str) -> Vec<&'a str> {
-    let common = ["run", "--time", "8", "--rate", "200", "--store", store];
+    arguments_for("8", more, store)
+}
+
+fn arguments_for<'a>(seconds: &'a str, more: &[&'a str], store: &'a str) -> Vec<&'a str> {
+    let common = ["run", "--time", seconds, "--rate", "200", "--store", store];
     common.into_iter().chain(more.iter().copied()).collect()
 }
 
@@ -35,7 +39,9 @@ async fn run_injects_faults_records_a_history_and_checks_it() {
     let scratch = Scratch::new();
     let store = scratch.path().join("store");
     let at = store.display().to_string();
-    let flags = arguments(&["--workload", "log+offset", "--nemesis", "kill", "--seed", "11"], &at);
+    // A conclusive run needs 20 commits. There are under four a second, and none without a leader.
+    let flags = ["--workload", "log+offset", "--nemesis", "kill", "--seed", "11"];
+    let flags = arguments_for("24", &flags, &at);
     let (status, output) = run_to_end(&program("jepsen"), &flags, scratch.path(), TIMEOUT).await;
     let run = RunDir::open(&store.join("latest")).expect("a record");
     let results = check(&run.plan, &run.record);
