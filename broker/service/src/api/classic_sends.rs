@@ -135,7 +135,10 @@ pub(super) async fn store_round(
 /// deadline of an older send, or the queue was changed after it began.
 fn result_in_round(outcomes: Vec<SendOutcome>, ids: QueueIds) -> BatchResult {
     let is_worth_repeating = |outcome: &SendOutcome| {
-        matches!(outcome, Err(Error::Overloaded(Bound::Proposals) | Error::Rejected(_)))
+        matches!(
+            outcome,
+            Err(Error::Overloaded(Bound::Proposals) | Error::Rejected(_) | Error::NotWritable(_))
+        )
     };
     if outcomes.iter().all(is_worth_repeating) {
         return BatchResult::default();

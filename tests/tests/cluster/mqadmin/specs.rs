@@ -175,6 +175,7 @@ async fn a_broker_group_that_missed_a_change_catches_up() {
     let cluster = Cluster::of(1).groups(2).start().await;
     let shell = Shell(&cluster);
     shell.ok("updateTopic -t orders -w 2").await;
+    shell.ok("updateTopic -t jobs -w 2 -a +message.type=PRIORITY").await;
     shell.ok("updateSubGroup -g billing").await;
     shell.ok("updateTopic -t reused --retentionMs 1h").await;
     shell.ok("updateSubGroup -g reused -s false -d false").await;
@@ -189,6 +190,7 @@ async fn a_broker_group_that_missed_a_change_catches_up() {
     node.start();
     for line in [
         "updateTopic -t orders -w 5 --retentionMs forever",
+        "updateTopic -t jobs -w 5",
         "updateSubGroup -g billing -s false -r 2",
         "deleteTopic -t reused --yes",
         "deleteSubGroup -g reused --yes",
@@ -211,6 +213,12 @@ async fn a_broker_group_that_missed_a_change_catches_up() {
     let mut client = eventually("it has the new queues", CATCH_UP, async || {
         node.is_ready().await.then_some(()).ok_or("it is not ready")?;
         let mut client = Connection::open(node.addresses.client).await;
+
+        // A priority chooses the queue, so this send does not need the one that it names.
+        let job = send("jobs", "new").with("i", "UNIQ_KEY\u{1}ID\u{2}_SYS_MSG_PRIORITY_\u{1}1");
+        let response = client.call(job.with("e", 4).with("n", "broker-b")).await;
+        assert_ne!(response.code, NO_PERMISSION, "{response:?}");
+
         let route = client.call(Frame::new(105).with("topic", "orders")).await;
         let is_routed = String::from_utf8_lossy(&route.body).contains(r#""writeQueueNums":5"#);
         let response = client.call(send("orders", "new").with("e", 4).with("n", "broker-b")).await;

@@ -7,7 +7,7 @@ use proto::{Queue, QueueId, Topic, remoting};
 
 use super::SendOps;
 use super::target::Target;
-use crate::machine::{State, TopicConfig};
+use crate::machine::{Rejection, State, TopicConfig};
 use crate::replica::{Error, LiteError, PlacementError};
 
 /// The prefix of RocketMQ's light message queues.
@@ -113,17 +113,24 @@ impl SendOps {
         });
         let (accepting, queues) = found.ok_or_else(|| Error::TopicNotFound(topic.clone()))?;
         if queue.id.0 >= accepting {
-            // Producers try another broker after this error, and no access point holds their send.
+            // Producers try another broker after this error.
             let was_closed = queue.id.0 < queues.counts.read.max(queues.last_write);
-            if was_closed || self.is_routed(queue) {
-                return Err(Error::NotWritable(topic));
-            }
-            return Ok(queue.clone());
+            return if was_closed { Err(Error::NotWritable(topic)) } else { Ok(queue.clone()) };
         }
         if config.queues == 0 {
             config.queues = queues.last_write.min(accepting);
         }
         Ok(Queue { topic, id: QueueId(queue.id.0 % queues.counts.read.max(1)) })
+    }
+
+    /// Lets the producer try another broker, if its send failed for want of a queue that is being added.
+    pub(super) fn retryable_if_routed(&self, queue: &Queue, error: Error) -> Error {
+        match error {
+            Error::Rejected(Rejection::QueueNotFound { .. }) if self.is_routed(queue) => {
+                Error::NotWritable(queue.topic.clone())
+            }
+            other => other,
+        }
     }
 
     /// Whether routes give this broker group the queue. They do as soon as any broker group has the

@@ -50,6 +50,7 @@ impl SendOps {
             let queue = &destination.queue;
             let ticket = self.view.read(|state| state.tickets(&queue.topic, queue.id));
             for (receipts, details) in results.by_ref().take(count) {
+                let receipts = receipts.map_err(|error| self.retryable_if_routed(queue, error));
                 outcomes.push(receipts.and_then(|receipts| {
                     self.classic_response(queue, &ticket, details, &receipts)
                 }));
