@@ -137,7 +137,9 @@ fn result_in_round(outcomes: Vec<SendOutcome>, ids: QueueIds) -> BatchResult {
     let is_worth_repeating = |outcome: &SendOutcome| {
         matches!(
             outcome,
-            Err(Error::Overloaded(Bound::Proposals) | Error::Rejected(_) | Error::NotWritable(_))
+            Err(Error::Overloaded(Bound::Proposals)
+                | Error::Rejected(_)
+                | Error::QueueBeingAdded(_))
         )
     };
     if outcomes.iter().all(is_worth_repeating) {

@@ -106,7 +106,8 @@ fn code(error: &Error) -> Code {
         Error::NotWritable(_)
         | Error::NotReadable(_)
         | Error::BroadcastDisabled(_)
-        | Error::LogicalQueueElsewhere(_) => Code::Forbidden,
+        | Error::LogicalQueueElsewhere(_)
+        | Error::QueueBeingAdded(_) => Code::Forbidden,
         Error::NotDrained(_) => Code::BadRequest,
         Error::Unsupported(_) => Code::NotImplemented,
         Error::InvisibleTooSmall { .. } | Error::InvisibleTooLarge { .. } => {

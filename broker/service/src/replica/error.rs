@@ -208,6 +208,8 @@ pub enum Error {
     BroadcastDisabled(proto::ConsumerGroup),
     #[error("queue {} of the static topic {} is on another broker", .0.id, .0.topic)]
     LogicalQueueElsewhere(proto::Queue),
+    #[error("queue {} of topic {} is being added: send to another queue, or try again", .0.id, .0.topic)]
+    QueueBeingAdded(proto::Queue),
     #[error("{cause} {0}", cause = Cause::TieredStorage)]
     Tier(#[from] TierError),
     /// The read needs the block of this offloaded message; see `View::fetching`.
@@ -332,6 +334,7 @@ impl Error {
             | Error::NotDrained(_)
             | Error::BroadcastDisabled(_)
             | Error::LogicalQueueElsewhere(_)
+            | Error::QueueBeingAdded(_)
             | Error::NoDedupKey { .. }
             | Error::KeyConflict { .. }
             | Error::BadSetting { .. }

@@ -66,7 +66,7 @@ released_enum! {
     }
     newer {
         Current::BroadcastDisabled(_) => Self::Rejected(Rejection::GroupDisabled),
-        Current::LogicalQueueElsewhere(queue) => Self::NotWritable(queue.topic),
+        Current::LogicalQueueElsewhere(queue) | Current::QueueBeingAdded(queue) => Self::NotWritable(queue.topic),
         Current::Placement(_) => Self::ClosedHere,
         Current::NoDedupKey { .. } => Self::BadSetting { field: "message", why: "has no dedup key" },
         Current::KeyConflict { .. } => Self::BadSetting { field: "message", why: "has a known key and another body" },

@@ -225,6 +225,9 @@ async fn a_broker_group_that_missed_a_change_catches_up() {
 
         // No producer would try another queue after that code.
         assert!(!is_routed || response.code != INVALID_PARAMETER, "{response:?}");
+        if response.code == NO_PERMISSION {
+            assert_has(&response.remark, "queue 4 of topic orders is being added");
+        }
         if response.code == 0 { Ok(client) } else { Err(response.remark) }
     })
     .await;

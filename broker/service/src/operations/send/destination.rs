@@ -127,7 +127,7 @@ impl SendOps {
     pub(super) fn retryable_if_routed(&self, queue: &Queue, error: Error) -> Error {
         match error {
             Error::Rejected(Rejection::QueueNotFound { .. }) if self.is_routed(queue) => {
-                Error::NotWritable(queue.topic.clone())
+                Error::QueueBeingAdded(queue.clone())
             }
             other => other,
         }
