@@ -11,67 +11,38 @@ const V2: [&str; 3] =
     ["apache/rocketmq/v2/definition.proto", "apache/rocketmq/v2/service.proto", V2_ADMIN];
 const V2_ADMIN: &str = "apache/rocketmq/v2/admin.proto";
 const ADMIN: &str = "raftmq/admin.proto";
-/// The messages of [`ADMIN`] from this one on are non-exhaustive.
-const FIRST_EXTENSIBLE: &str = "QueueConfig";
-/// Files of released packages. Their messages are constructible structs and can gain no field.
-const RELEASED: [&str; 10] = [
-    "raftmq/raft.proto",
-    "raftmq/registry.proto",
-    "raftmq/session.proto",
+const OURS: [&str; 13] = [
     ADMIN,
-    "raftmq/produce.proto",
-    "raftmq/replicas.proto",
     "raftmq/backup.proto",
-    "raftmq/users.proto",
     "raftmq/classic.proto",
     "raftmq/forward.proto",
+    "raftmq/hop.proto",
+    "raftmq/placement.proto",
+    "raftmq/produce.proto",
+    "raftmq/raft.proto",
+    "raftmq/registry.proto",
+    "raftmq/replicas.proto",
+    "raftmq/session.proto",
+    "raftmq/standby.proto",
+    "raftmq/users.proto",
 ];
-/// Later files, one package each: `raftmq/NAME.proto` holds `raftmq.NAME.v1`. Their types are
-/// non-exhaustive and their services have default methods, so both can grow.
-const EXTENSIBLE: &[&str] = &["hop", "placement", "standby"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=protos");
-    let extensible: Vec<_> = EXTENSIBLE.iter().map(|name| format!("raftmq/{name}.proto")).collect();
-    let ours: Vec<_> = RELEASED.into_iter().chain(extensible.iter().map(String::as_str)).collect();
-    let all = protox::compile(V2.iter().chain(&ours), ["protos"])?;
+    let all = protox::compile(V2.iter().chain(&OURS), ["protos"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("descriptors.bin"), all.encode_to_vec())?;
+    fs::write(out.join("admin_rpcs.rs"), admin_rpcs(&all))?;
 
-    // In several passes, because types that `extern_path` maps to a module are not generated: a
-    // pass leaves an incomplete file for them, which a later one replaces.
-    let importing = || {
-        configure()
-            .extern_path(".apache.rocketmq.v2", "crate::v2")
-            .extern_path(".raftmq.admin.v1", "crate::admin")
-    };
-    let later = importing()
-        .extern_path(".raftmq.classic.v1", "crate::classic")
-        .extern_path(".raftmq.forward.v1", "crate::forward")
-        .extern_path(".raftmq.raft.v1", "crate::raft_rpc")
-        .extern_path(".raftmq.registry.v1", "crate::registry")
-        // prost omits these traits for a message with a list of messages, but they are released.
-        .type_attribute(".raftmq.standby.v1.Promotion", "#[derive(Eq, Hash)]");
-    EXTENSIBLE
-        .iter()
-        .fold(later.generate_default_stubs(true), |builder, name| {
-            builder.type_attribute(format!(".raftmq.{name}.v1"), "#[non_exhaustive]")
-        })
-        .compile_fds(all.clone())?;
-    importing()
-        .skip_debug([".raftmq.users.v1.Secret"])
-        .compile_fds(protox::compile(RELEASED, ["protos"])?)?;
-    // With default methods, so that a new RPC breaks no implementation of the service.
-    let admin = protox::compile([ADMIN], ["protos"])?;
-    fs::write(out.join("admin_rpcs.rs"), admin_rpcs(&admin))?;
-    extensible_admin_types(&admin)
-        .iter()
-        .fold(configure(), |builder, name| builder.type_attribute(name, "#[non_exhaustive]"))
+    // This pass leaves an incomplete file for RocketMQ's package, which the last one replaces.
+    configure()
         .extern_path(".apache.rocketmq.v2", "crate::v2")
-        .generate_default_stubs(true)
-        .compile_fds(admin)?;
-    // RocketMQ's Admin service gets default methods too. It has a pass and a directory of its own,
-    // because they would change the released streams of MessagingService.
+        // Raft's membership holds it, and prost omits these for a message with a list of messages.
+        .type_attribute(".raftmq.standby.v1.Promotion", "#[derive(Eq, Hash)]")
+        .skip_debug([".raftmq.users.v1.Secret"])
+        .compile_fds(all.clone())?;
+
+    // We serve only a part of RocketMQ's Admin service, so it alone gets default methods.
     let official_admin = out.join("official_admin");
     fs::create_dir_all(&official_admin)?;
     configure()
@@ -79,7 +50,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         .extern_path(".apache.rocketmq.v2", "crate::v2")
         .generate_default_stubs(true)
         .compile_fds(protox::compile([V2_ADMIN], ["protos"])?)?;
-    let mut official = without(all, &ours);
+
+    let mut official = all;
+    official.file.retain(|file| !OURS.contains(&file.name()));
     for file in official.file.iter_mut().filter(|file| file.name() == V2_ADMIN) {
         file.service.clear();
     }
@@ -103,14 +76,6 @@ fn configure() -> tonic_prost_build::Builder {
     tonic_prost_build::configure().bytes(".").codec_path("crate::codec::Codec")
 }
 
-/// The full names of the messages from [`FIRST_EXTENSIBLE`] on.
-fn extensible_admin_types(set: &FileDescriptorSet) -> Vec<String> {
-    let file = set.file.iter().find(|file| file.name() == ADMIN).expect("it was compiled");
-    let messages =
-        file.message_type.iter().skip_while(|message| message.name() != FIRST_EXTENSIBLE);
-    messages.map(|message| format!(".{}.{}", file.package(), message.name())).collect()
-}
-
 /// The source of a macro that lists the RPCs of the admin service.
 fn admin_rpcs(set: &FileDescriptorSet) -> String {
     let file = set.file.iter().find(|file| file.name() == ADMIN).expect("it was compiled");
@@ -126,9 +91,4 @@ fn admin_rpcs(set: &FileDescriptorSet) -> String {
          #[macro_export]\n\
          macro_rules! with_admin_rpcs {{ ($then:ident) => {{ $then! {{\n{rpcs}}} }}; }}\n"
     )
-}
-
-fn without(mut all: FileDescriptorSet, names: &[&str]) -> FileDescriptorSet {
-    all.file.retain(|file| !names.contains(&file.name()));
-    all
 }

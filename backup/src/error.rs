@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 
 /// Why an operation on a backup failed.
 #[derive(Debug, thiserror::Error)]

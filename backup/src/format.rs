@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use commitlog::EntryInfo;
 use prost::Message;
-use proto::{backup_rpc::File, framed::Kind, internal::standby::epoch_of};
+use proto::{backup_rpc::File, framed::Kind, standby::epoch_of};
 
 pub(crate) const HEAD: &str = "HEAD";
 pub(crate) const MANIFESTS: &str = "manifest";

@@ -19,12 +19,12 @@ use broker::{
     server::Server,
 };
 use clap::{CommandFactory, FromArgMatches};
-use gateway::{
+use gateway_core::{
     LogLevel,
     internal::supervisor::{self, Failure},
     layers, listener, logging,
 };
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use raft::{Refusal, Runtimes};
 use signal_hook::{
     consts::{SIGINT, SIGTERM},
@@ -53,8 +53,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 struct InvalidSettings(String);
 
 fn main() -> ExitCode {
-    gateway::exit_on_panic();
-    proto::internal::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
+    gateway_core::exit_on_panic();
+    proto::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
     // `Command` is a released exhaustive enum.
     let matches = Args::command().subcommand(Convert::command()).get_matches();
     if let Some(flags) = matches.subcommand_matches("convert") {
@@ -95,7 +95,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
     let log = logging::start(filter, as_json)
         .context(InvalidSettings(format!("tracing.filter = {filter:?}")))?;
     if !args.print_config {
-        gateway::internal::build_info::log_start("broker");
+        gateway_core::internal::build_info::log_start("broker");
     }
     for warning in warnings {
         tracing::warn!("{warning}");

@@ -38,7 +38,7 @@ pub use load::LoadArgs;
 /// A parsed command line.
 #[derive(Debug, Parser)]
 #[command(name = "mqbench", about = "Benchmarks a RaftMQ or RocketMQ 5 cluster.")]
-#[command(version = proto::internal::build_info::version_text())]
+#[command(version = proto::build_info::version_text())]
 pub struct Invocation {
     /// Print JSON instead of tables.
     #[arg(long, global = true)]

@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, io, process::ExitCode};
 
-use proto::{admin, hop, internal::Cause};
+use proto::{admin, hop, legacy::refusal::Cause};
 use thiserror::Error;
 use tonic::{Code, Status};
 
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     fn error(fate: admin::error::Fate) -> Option<admin::Error> {
-        Some(admin::Error { fate: fate as i32, message: "no leader".into() })
+        Some(admin::Error { fate: fate as i32, message: "no leader".into(), ..Default::default() })
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
-use proto::{internal::Unpoisoned, limits, v2::messaging_service_client::MessagingServiceClient};
+use proto::{limits, v2::messaging_service_client::MessagingServiceClient};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::{ClientConfig, ConfigError, Error, Transport, address::Address};
@@ -42,7 +42,7 @@ impl Pool {
 
     /// While the address is unreachable, each call on the channel fails and reconnects.
     pub(crate) fn channel(&self, address: &Address) -> Result<Channel, Error> {
-        let mut channels = self.channels.lock().unpoisoned();
+        let mut channels = self.channels.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }

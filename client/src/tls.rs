@@ -46,6 +46,10 @@ impl Tls {
         &self,
         certificate: Option<&ClientCertificate>,
     ) -> Result<Option<Arc<ClientConfig>>, Error> {
+        #[expect(
+            deprecated,
+            reason = "the other provider is a second cryptography library to compile"
+        )]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()

@@ -1,7 +1,9 @@
 //! [`CommitLog`]: validates and orders changes, and queues them for the writer.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread::JoinHandle;
+
+use parking_lot::Mutex;
 
 use crate::config::Config;
 use crate::disk::{DirLock, Disk};
@@ -77,7 +79,7 @@ impl CommitLog {
                 writer.run();
             })
             .expect("the operating system starts a thread");
-        *log.thread.lock().expect("nobody panics holding it") = Some(thread);
+        *log.thread.lock() = Some(thread);
         Ok((log, recovered))
     }
 
@@ -330,7 +332,7 @@ impl CommitLog {
     /// # Errors
     /// The error that prevented the last writes from becoming durable.
     pub fn close(&self) -> Result<(), Error> {
-        let thread = self.thread.lock().expect("nobody panics holding it").take();
+        let thread = self.thread.lock().take();
         if thread.is_none() && (self.manual.is_none() || self.shared.inner().closed) {
             return Ok(());
         }
@@ -373,7 +375,7 @@ impl Drop for CommitLog {
         self.shared.queued.notify_one();
         // The last owner may be a callback running on the log thread itself.
         let own = std::thread::current().id();
-        if let Some(thread) = self.thread.lock().expect("nobody panics holding it").take()
+        if let Some(thread) = self.thread.lock().take()
             && thread.thread().id() != own
             && thread.join().is_err()
         {

@@ -1,11 +1,12 @@
 //! The read side of one segment: its header, a sparse index, and its file or map.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::bug::Bug;
 use crate::cursor::{Cursor, corrupt, size};
@@ -92,7 +93,7 @@ impl Segment {
     }
 
     fn index(&self) -> MutexGuard<'_, SparseIndex> {
-        self.index.lock().expect("no holder of a segment's index panics")
+        self.index.lock()
     }
 
     /// Records that the frame of entry `index` is at `offset`.
@@ -107,7 +108,7 @@ impl Segment {
 
     /// Shares the writer's file handle with readers, or withdraws it with `None`.
     pub(crate) fn set_file(&self, file: Option<Arc<dyn DiskFile>>) {
-        *self.file.lock().expect("no holder of a segment's file panics") = file;
+        *self.file.lock() = file;
     }
 
     pub(crate) fn io(&self, action: &'static str, source: io::Error) -> Error {
@@ -115,7 +116,7 @@ impl Segment {
     }
 
     pub(crate) fn file(&self) -> Result<Arc<dyn DiskFile>, Error> {
-        let mut file = self.file.lock().expect("no holder of a segment's file panics");
+        let mut file = self.file.lock();
         if let Some(file) = &*file {
             return Ok(file.clone());
         }
@@ -125,7 +126,7 @@ impl Segment {
     }
 
     fn view(&self) -> MutexGuard<'_, Option<Bytes>> {
-        self.view.lock().expect("no holder of a segment's map panics")
+        self.view.lock()
     }
 
     /// Maps the segment. Only for immutable segments: sealed, synced and committed.

@@ -2,8 +2,10 @@
 //! across a write or a sync.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::cache::TailCache;
 use crate::config::Config;
@@ -125,13 +127,14 @@ impl Shared {
     }
 
     pub(crate) fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no holder of the log's lock panics")
+        self.inner.lock()
     }
 
     /// Returns the generation, after waiting for any replacement in progress.
     pub(crate) fn generation(&self) -> u64 {
-        let settled = self.replaced.wait_while(self.inner(), |inner| inner.replacing);
-        settled.expect("no holder of the log's lock panics").generation
+        let mut inner = self.inner();
+        self.replaced.wait_while(&mut inner, |inner| inner.replacing);
+        inner.generation
     }
 
     /// Unlocks before it wakes the log thread, which would otherwise block on the lock at once.

@@ -4,8 +4,10 @@
 //! truncations and purges keep their order in the queue. The first failed write or sync poisons the
 //! log.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::bug::Bug;
 use crate::config::Flush;
@@ -58,7 +60,7 @@ impl ManualWriter {
     /// # Panics
     /// If an earlier call panicked.
     pub fn work(&self) {
-        self.0.lock().expect("the writer does not panic").work();
+        self.0.lock().work();
     }
 }
 
@@ -105,12 +107,9 @@ impl Writer {
             }
             _ => IDLE_MARK,
         };
-        let inner = self.shared.inner();
-        let (inner, _) = self
-            .shared
-            .queued
-            .wait_timeout_while(inner, bound, |inner| inner.queue.is_empty() && !inner.closed)
-            .expect("no holder of the log's lock panics");
+        let mut inner = self.shared.inner();
+        let is_idle = |inner: &mut crate::shared::Inner| inner.queue.is_empty() && !inner.closed;
+        self.shared.queued.wait_while_for(&mut inner, is_idle, bound);
         !(inner.closed && inner.queue.is_empty())
     }
 

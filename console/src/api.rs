@@ -4,7 +4,7 @@ use std::{
     fmt::Display,
     net::IpAddr,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -17,6 +17,7 @@ use gateway_core::{
     auth::Access,
     transport::Transport,
 };
+use parking_lot::Mutex;
 use proto::{
     SendMessageRequest, Timestamp,
     acl::Actions,
@@ -25,7 +26,6 @@ use proto::{
         admin_server::Admin, error::Fate,
     },
     header,
-    internal::Unpoisoned,
     scope::Scope,
     users::{self, Permission, users_server::Users},
     v2::{self, SendMessageResponse, SendResultEntry},
@@ -323,19 +323,19 @@ impl Api {
 
     /// Adds a failure to the page, unless it has one of that kind: its calls mostly fail together.
     pub(crate) fn report(&self, problem: Problem) {
-        let mut problems = self.problems.lock().unpoisoned();
+        let mut problems = self.problems.lock();
         if problems.iter().all(|known| known.status != problem.status) {
             problems.push(problem);
         }
     }
 
     pub(crate) fn problems(&self) -> Vec<Problem> {
-        self.problems.lock().unpoisoned().clone()
+        self.problems.lock().clone()
     }
 
     /// Whether every [`Self::read`] so far was complete.
     pub(crate) fn is_complete(&self) -> bool {
-        self.problems.lock().unpoisoned().is_empty()
+        self.problems.lock().is_empty()
     }
 
     fn request<T>(&self, message: T, timeout: Duration) -> Request<T> {

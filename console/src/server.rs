@@ -12,7 +12,7 @@ use futures::{StreamExt, future::BoxFuture};
 use gateway_core::{Directory, Gateway, Io, Local, Protected, Security, admin::NodeAdmin};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{
     address::split_address, admin::admin_server::Admin, users::users_server::Users,
     v2::messaging_service_server::MessagingService,

@@ -31,10 +31,11 @@ mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
+use parking_lot::Mutex;
 
 use crate::client::SharedState;
 use crate::db::{Cluster, Memory};

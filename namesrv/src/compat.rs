@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
-use gateway::{
+use gateway_core::{
     RouteMode, UnknownRouteMode,
     auth::AuthConfig,
     otlp,
@@ -18,7 +18,7 @@ use crate::{
     state::{State, WatchCursor},
 };
 
-gateway::released_settings! {
+gateway_core::released_settings! {
     Config for Settings {
         listen: String, metrics: String, console: String, console_hosts: String, addresses: String,
         workers: usize, route: RouteConfig, auth: AuthConfig, remoting: RemotingConfig,

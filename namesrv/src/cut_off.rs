@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway::{
+use gateway_core::{
     Directory, Gateway, NoLocal, SharedDirectory,
     internal::{divert_clients, has_session},
 };

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::future::{join, join_all};
-use gateway::internal::RegistrationFetcher;
+use gateway_core::internal::RegistrationFetcher;
 use proto::standby_rpc::{FetchRequest, FetchResponse, Standing};
 use tokio::time::sleep;
 use tracing::debug;
@@ -58,8 +58,7 @@ impl FetchTask {
     }
 
     async fn fetch_list(&self, address: String) {
-        let mut request = FetchRequest::default();
-        request.lists_groups = true;
+        let request = FetchRequest { lists_groups: true, ..Default::default() };
         let Some(response) = self.call(&address, request).await else { return };
 
         let source = response.report.unwrap_or_default();
@@ -68,8 +67,7 @@ impl FetchTask {
     }
 
     async fn fetch_registration(&self, target: Target) {
-        let mut request = FetchRequest::default();
-        request.topics_version = target.topics_version;
+        let request = FetchRequest { topics_version: target.topics_version, ..Default::default() };
         let Some(response) = self.call(&target.address, request).await else { return };
 
         let is_active = response.standing() == Standing::Active;

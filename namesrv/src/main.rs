@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use clap::Parser;
-use gateway::{
+use gateway_core::{
     LogLevel, SecurityError,
     internal::supervisor::{self, Failure},
     layers, listener, logging,
@@ -16,7 +16,7 @@ use namesrv::{
     config::{Args, ConfigError, Settings},
     server::{Error, NameServer},
 };
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::info;
 
@@ -30,8 +30,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct InvalidFilter(String);
 
 fn main() -> ExitCode {
-    gateway::exit_on_panic();
-    proto::internal::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
+    gateway_core::exit_on_panic();
+    proto::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
     let args = Args::parse();
     match start(&args) {
         Ok(()) => ExitCode::SUCCESS,
@@ -58,7 +58,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
     let (filter, as_json) = settings.tracing();
     let log = logging::start(filter, as_json).context(InvalidFilter(filter.to_owned()))?;
     if !args.print_config {
-        gateway::internal::build_info::log_start("namesrv");
+        gateway_core::internal::build_info::log_start("namesrv");
     }
     for warning in warnings {
         tracing::warn!("{warning}");

@@ -1,13 +1,12 @@
 //! The NameServer's Prometheus metrics.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use prometheus_client::{
     encoding::text::{encode, encode_registry},
     metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::Registry,
 };
-use proto::{internal::Unpoisoned, standby_rpc::MissingGroup};
+use proto::standby_rpc::MissingGroup;
 
 /// The labels by which brokers name their broker group.
 type GroupLabels = Vec<(&'static str, String)>;
@@ -68,7 +67,7 @@ impl Default for Metrics {
         let topics = gauge("topics", "Topics with a route");
         let clients = gauge("clients", "Clients of this access point");
         let mut build = Registry::with_prefix("raftmq");
-        gateway::internal::build_info::register_metric(&mut build);
+        gateway_core::internal::build_info::register_metric(&mut build);
         Self {
             registry: Mutex::new(registry),
             build: Mutex::new(build),
@@ -88,12 +87,12 @@ impl Default for Metrics {
 
 impl Metrics {
     /// Adds the counters of the audit log, and the expiry of certificates.
-    pub(crate) fn add_security(&self, security: &gateway::Security) {
-        security.register_metrics(&mut self.registry.lock().unpoisoned());
+    pub(crate) fn add_security(&self, security: &gateway_core::Security) {
+        security.register_metrics(&mut self.registry.lock());
     }
 
-    pub(crate) fn add_capacity(&self, capacity: &gateway::capacity::Capacity) {
-        capacity.register_metrics(&mut self.registry.lock().unpoisoned());
+    pub(crate) fn add_capacity(&self, capacity: &gateway_core::capacity::Capacity) {
+        capacity.register_metrics(&mut self.registry.lock());
     }
 
     /// Counts a broker report.
@@ -104,8 +103,8 @@ impl Metrics {
 
     pub(crate) fn set_missing_groups(&self, groups: Vec<MissingGroup>) {
         // The lock keeps a concurrent scrape from seeing a part of them.
-        let _registry = self.registry.lock().unpoisoned();
-        let gauges = self.missing_groups.lock().unpoisoned();
+        let _registry = self.registry.lock();
+        let gauges = self.missing_groups.lock();
         gauges.clear();
         for group in groups {
             let labels = vec![("cluster", group.cluster), ("node_id", group.broker_name)];
@@ -127,10 +126,10 @@ impl Metrics {
             gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
         }
         let mut text = String::new();
-        let registry = self.registry.lock().unpoisoned();
+        let registry = self.registry.lock();
         // Under the lock, so that concurrent scrapes do not add the same increase twice.
         self.forwarded.inc_by(sample.forwarded.saturating_sub(self.forwarded.get()));
-        let build = self.build.lock().unpoisoned();
+        let build = self.build.lock();
         encode_registry(&mut text, &build).expect("a String takes any text");
         encode(&mut text, &registry).expect("a String takes any text");
         text

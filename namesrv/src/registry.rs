@@ -19,7 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway::{
+use gateway_core::{
     GroupView, MemberView,
     directory::{Claim, TopicChanges, TopicUpdate, View, merge_topics},
 };

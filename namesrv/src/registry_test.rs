@@ -393,7 +393,7 @@ fn a_silent_group_of_the_other_region_is_kept_until_that_region_forgets_it() {
 
 #[test]
 fn a_follower_gives_the_shared_address_until_the_leader_has_registered() {
-    use gateway::directory::Directory;
+    use gateway_core::directory::Directory;
 
     let state = crate::state::State::new(1);
     let address_after = |node_id, address: &str| {

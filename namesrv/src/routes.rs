@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use gateway::TopicRoute;
+use gateway_core::TopicRoute;
 use proto::{BrokerName, Topic, v2::Permission};
 
 pub(crate) type Routes = HashMap<Topic, Arc<TopicRoute>>;

@@ -3,7 +3,7 @@
 use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, join};
-use gateway::{
+use gateway_core::{
     AdminFanout, Gateway, LogLevel, NoLocal, Protected, Security, SecurityError, SharedDirectory,
     capacity::Capacity,
     http_endpoints::{self, HttpEndpoints},
@@ -12,11 +12,11 @@ use gateway::{
         supervisor::{self, Readiness},
     },
     listener, otlp,
-    remoting::Remoting,
     server::Services,
     server_config::ServerConfig,
     transport::TransportError,
 };
+use gateway_remoting::Remoting;
 use proto::{
     limits::GRPC_BYTES, registry::registry_server::RegistryServer,
     standby_rpc::standby_registry_server::StandbyRegistryServer,
@@ -44,7 +44,7 @@ pub enum Error {
     #[error("listen at {address}: {source}")]
     Listen { address: String, source: std::io::Error },
     #[error("{0}")]
-    RouteMode(#[from] gateway::UnknownRouteMode),
+    RouteMode(#[from] gateway_core::UnknownRouteMode),
     #[error("otlp.endpoint: {0}")]
     Otlp(String),
     #[error("TLS: {what}")]
@@ -255,7 +255,8 @@ impl NameServer {
         state: &State,
     ) -> Result<Gateway<NoLocal, Arc<SharedDirectory>>, Error> {
         let listen = &self.config.listen;
-        let mut config = gateway::Config::new(format!("namesrv {listen} {boot_id:016x}"), boot_id);
+        let mut config =
+            gateway_core::Config::new(format!("namesrv {listen} {boot_id:016x}"), boot_id);
         config.route_mode = self.config.route_mode()?;
         let limits = &self.config.limits;
         let directory = Arc::clone(state.directory());
@@ -341,7 +342,7 @@ impl HttpEndpoints for NameServerEndpoints {
                 })
             })
             .collect();
-        let build = gateway::internal::build_info::status();
+        let build = gateway_core::internal::build_info::status();
         let status = json!({ "groups": groups, "topics": view.topics.len(), "build": build });
         format!("{status}\n")
     }

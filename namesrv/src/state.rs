@@ -1,19 +1,19 @@
 //! The registry with its clock, and the published view that requests are served from.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use gateway::{
+use gateway_core::{
     Directory, SharedDirectory,
     directory::{TopicUpdate, View},
 };
-use proto::standby_rpc::{MissingGroup, RegisteredStandby};
-use proto::{
-    internal::Unpoisoned,
-    registry::{self, RegisterRequest, RegisterResponse, SnapshotResponse, UnregisterRequest},
+use parking_lot::Mutex;
+use proto::registry::{
+    self, RegisterRequest, RegisterResponse, SnapshotResponse, UnregisterRequest,
 };
+use proto::standby_rpc::{MissingGroup, RegisteredStandby};
 use tokio::{
     sync::watch,
     time::{MissedTickBehavior, interval},
@@ -123,13 +123,13 @@ impl State {
     }
 
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Registry) -> T) -> T {
-        let registry = self.registry.lock().unpoisoned();
+        let registry = self.registry.lock();
         read(&registry)
     }
 
     /// Publishes under the lock, so that views are published in the order of the changes.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Registry) -> T) -> T {
-        let mut registry = self.registry.lock().unpoisoned();
+        let mut registry = self.registry.lock();
         let result = change(&mut registry);
         self.directory.set_standbys(registry.standby_addresses());
         let changed = registry.take_changed();
@@ -139,7 +139,7 @@ impl State {
                 .publish_changes(registry.group_views(), registry.routes("", Some(topics))),
             None => self.directory.publish(registry.view()),
         }
-        self.change_log.lock().unpoisoned().record(changed);
+        self.change_log.lock().record(changed);
         result
     }
 
@@ -158,7 +158,7 @@ impl State {
         cursor: Option<&WatchCursor>,
         accepts_changes: bool,
     ) -> (SnapshotResponse, WatchCursor) {
-        let registry = self.registry.lock().unpoisoned();
+        let registry = self.registry.lock();
         // Read the version first: a concurrent change is then sent again instead of missed.
         let version = *self.directory.changed().borrow();
         if let Some(cursor) = cursor.filter(|cursor| cursor.version == version) {
@@ -172,7 +172,7 @@ impl State {
         }
         let view = self.directory.view();
         let mut response = self.groups(cluster, listener, version, &view);
-        let log = self.change_log.lock().unpoisoned();
+        let log = self.change_log.lock();
         let changed = cursor.and_then(|cursor| log.since(cursor.topics));
         let changed = changed.filter(|topics| accepts_changes || topics.is_empty());
         let next = WatchCursor { version, topics: log.end() };
@@ -217,7 +217,7 @@ impl State {
 
     /// The nodes that are not active, with their addresses for the listener at index `listener`.
     pub(crate) fn standbys(&self, listener: usize) -> Vec<RegisteredStandby> {
-        self.registry.lock().unpoisoned().standbys(listener)
+        self.registry.lock().standbys(listener)
     }
 
     /// The broker groups that have no replica in this region.
@@ -227,7 +227,7 @@ impl State {
 
     /// The number of live nodes.
     pub fn nodes(&self) -> usize {
-        self.registry.lock().unpoisoned().nodes()
+        self.registry.lock().nodes()
     }
 
     /// Removes timed-out nodes periodically. Never returns.

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway::{Directory, RemoteDirectory, directory::RemoteDirectoryConfig};
+use gateway_core::{Directory, RemoteDirectory, directory::RemoteDirectoryConfig};
 use namesrv::{config::Config, server::NameServer};
 use proto::{
     registry::{

@@ -19,7 +19,6 @@ pub fn check_address(text: &str) -> Result<(), String> {
 
 /// Splits a list of addresses at commas and semicolons, also at the full-width ones that Chinese
 /// input methods type.
-#[doc(hidden)]
 pub fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split([',', ';', '，', '；']).map(str::trim)
 }

@@ -6,9 +6,6 @@
 
 use prost::Message;
 
-#[doc(hidden)]
-pub use self::InvalidFile as Unreadable;
-
 const HEADER: usize = 16;
 
 /// A file format.

@@ -25,5 +25,3 @@ pub const CERTIFICATE_EXPIRY: &str = "x-raftmq-certificate-expiry";
 /// With any value, on a Watch request or on the response to a registration: the sender accepts the
 /// changed topics in place of all.
 pub const TOPIC_CHANGES: &str = "x-raftmq-topic-changes";
-/// On a registration without `has_topics`: its topics are the changes since this `topics_version`.
-pub const TOPICS_BASE: &str = "x-raftmq-topics-base";

@@ -11,16 +11,6 @@ use tonic::{
 
 use crate::{BrokerName, InvalidName, users::Grant};
 
-#[doc(hidden)]
-pub use self::{
-    OUTCOME as FATE, Outcome as Fate, call_id as call, not_applied as not_done, outcome as fate,
-    put_call_id as name_call, target as asked,
-};
-
-pub use crate::legacy::carried_commit::CARRIED_COMMIT;
-#[doc(hidden)]
-pub use crate::legacy::delivery_report::DELIVERY_REPORT;
-
 /// Request header: the broker group whose leader the sender expects to reach.
 pub const HOP: &str = "x-raftmq-hop";
 /// Request header of a receive call: its [`CallId`].

@@ -4,15 +4,16 @@
 //! validated once and trusted from then on.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
+include!(concat!(env!("OUT_DIR"), "/admin_rpcs.rs"));
+
 pub mod acl;
 pub mod address;
 pub mod backup;
-mod build_info;
+pub mod build_info;
 pub mod clock;
 mod codec;
-mod compat;
 mod credentials;
-mod differences;
+pub mod differences;
 pub mod encoded_message;
 mod error_chain;
 mod files;
@@ -21,48 +22,43 @@ pub mod framed;
 pub mod header;
 pub mod home;
 pub mod hop;
-mod import;
-#[doc(hidden)]
-pub mod internal;
-mod legacy;
+pub mod import;
+pub mod legacy;
 pub mod limits;
-mod linger;
+pub mod linger;
 pub mod lite;
-mod locks;
-#[doc(hidden)]
 pub mod lookup;
 pub mod message;
-#[doc(hidden)]
 pub mod mock;
 pub mod name;
-#[doc(hidden)]
 pub mod net;
 pub mod operator;
-mod placement;
+pub mod placement;
 pub mod position;
 pub mod queues;
 pub mod recall_handle;
 pub mod receipt_handle;
 pub mod remoting;
 mod responses;
+pub mod scope;
 mod send_message;
-mod spec;
-mod standby;
+pub mod spec;
+pub mod standby;
 pub mod text;
 mod token_bucket;
 pub mod topic_attributes;
-mod trace;
+pub mod trace;
 pub mod transaction_id;
 mod type_hints;
 pub mod units;
 pub mod wire;
 
 pub use clock::Timestamp;
-pub use compat::*;
 pub use credentials::Credentials;
 pub use encoded_message::EncodedMessage;
+pub use error_chain::ErrorChain;
+pub use files::replace_file;
 pub use filter::{Filter, InvalidFilter, TagFilter, tag_hash};
-pub use legacy::scope;
 pub use message::InvalidMessage;
 pub use name::{
     BrokerName, ClientId, ConsumerGroup, InvalidName, MessageGroup, MessageId, NameKind, Topic,
@@ -71,6 +67,7 @@ pub use position::{Queue, QueueId, QueueOffset};
 pub use recall_handle::{InvalidRecallHandle, RecallHandle};
 pub use receipt_handle::{InvalidReceiptHandle, ReceiptHandle};
 pub use send_message::SendMessageRequest;
+pub use token_bucket::{Overflow, TokenBucket};
 pub use transaction_id::{InvalidTransactionId, TransactionId};
 
 /// `apache.rocketmq.v2`: the protocol of the official clients.
@@ -95,87 +92,64 @@ pub mod v2 {
     tonic::include_proto!("official_admin/apache.rocketmq.v2");
 }
 
-/// Declares the module of generated code for one of our packages.
-macro_rules! generated_module {
-    ($(#[$doc:meta])* $name:ident, $package:literal) => {
-        $(#[$doc])*
-        pub mod $name {
-            #![allow(
-                missing_debug_implementations,
-                unreachable_pub,
-                unused_qualifications,
-                clippy::all,
-                clippy::allow_attributes_without_reason,
-                reason = "generated"
-            )]
-            tonic::include_proto!($package);
-        }
-    };
+/// Our packages, nested as their generated code expects.
+mod raftmq {
+    #![allow(
+        missing_debug_implementations,
+        unreachable_pub,
+        unused_qualifications,
+        clippy::all,
+        clippy::allow_attributes_without_reason,
+        reason = "generated"
+    )]
+
+    macro_rules! packages {
+        ($($(#[$doc:meta])* $name:ident = $package:literal;)*) => {$(
+            pub mod $name {
+                $(#[$doc])*
+                pub mod v1 {
+                    tonic::include_proto!($package);
+                }
+            }
+        )*};
+    }
+
+    packages! {
+        /// Administration.
+        admin = "raftmq.admin.v1";
+        /// Backups of a broker group.
+        backup = "raftmq.backup.v1";
+        /// Access points to leaders, for clients of the remoting protocol.
+        classic = "raftmq.classic.v1";
+        /// Access points to leaders, sends in a stream.
+        forward = "raftmq.forward.v1";
+        /// Classic calls in a stream, and the read index for followers.
+        hop = "raftmq.hop.v1";
+        /// The hand-over of message groups and keys between leaders.
+        placement = "raftmq.placement.v1";
+        /// Sends in a stream.
+        produce = "raftmq.produce.v1";
+        /// Between the replicas of one broker group.
+        raft = "raftmq.raft.v1";
+        /// Brokers and access points to NameServers.
+        registry = "raftmq.registry.v1";
+        /// Comparing the replicas of a broker group.
+        replicas = "raftmq.replicas.v1";
+        /// Access points to the leaders of broker groups.
+        session = "raftmq.session.v1";
+        /// Standbys in a second region, and failover to them.
+        standby = "raftmq.standby.v1";
+        /// Users and their policies.
+        users = "raftmq.users.v1";
+    }
 }
 
-generated_module! {
-    /// `raftmq.raft.v1`: between the replicas of one broker group.
-    raft_rpc, "raftmq.raft.v1"
-}
-generated_module! {
-    /// `raftmq.registry.v1`: brokers and access points to NameServers.
-    registry, "raftmq.registry.v1"
-}
-generated_module! {
-    /// `raftmq.session.v1`: access points to the leaders of broker groups.
-    session, "raftmq.session.v1"
-}
-generated_module! {
-    /// `raftmq.admin.v1`: administration.
-    admin, "raftmq.admin.v1"
-}
-generated_module! {
-    /// `raftmq.replicas.v1`: comparing the replicas of a broker group.
-    replicas, "raftmq.replicas.v1"
-}
-generated_module! {
-    /// `raftmq.produce.v1`: sends in a stream.
-    produce, "raftmq.produce.v1"
-}
-
-generated_module! {
-    /// `raftmq.backup.v1`: backups of a broker group.
-    backup_rpc, "raftmq.backup.v1"
-}
-
-generated_module! {
-    /// `raftmq.users.v1`: users and their policies.
-    users, "raftmq.users.v1"
-}
-
-generated_module! {
-    /// `raftmq.classic.v1`: access points to leaders, for clients of the remoting protocol.
-    classic, "raftmq.classic.v1"
-}
-
-generated_module! {
-    /// `raftmq.forward.v1`: access points to leaders, sends in a stream.
-    forward, "raftmq.forward.v1"
-}
-
-generated_module! {
-    /// `raftmq.hop.v1`: classic calls in a stream, and the read index for followers.
-    hop_rpc, "raftmq.hop.v1"
-}
-
-generated_module! {
-    /// `raftmq.placement.v1`: the hand-over of message groups and keys between leaders.
-    #[doc(hidden)]
-    placement_rpc, "raftmq.placement.v1"
-}
-
-generated_module! {
-    /// `raftmq.standby.v1`: standbys in a second region, and failover to them.
-    #[doc(hidden)]
-    standby_rpc, "raftmq.standby.v1"
-}
-
-include!(concat!(env!("OUT_DIR"), "/admin_rpcs.rs"));
+pub use raftmq::{
+    admin::v1 as admin, backup::v1 as backup_rpc, classic::v1 as classic, forward::v1 as forward,
+    hop::v1 as hop_rpc, placement::v1 as placement_rpc, produce::v1 as produce,
+    raft::v1 as raft_rpc, registry::v1 as registry, replicas::v1 as replicas,
+    session::v1 as session, standby::v1 as standby_rpc, users::v1 as users,
+};
 
 /// Every message and service above as a serialized `google.protobuf.FileDescriptorSet`.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

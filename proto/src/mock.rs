@@ -73,3 +73,30 @@ messaging_mock! {
     recall_message(v2::RecallMessageRequest) -> v2::RecallMessageResponse;
     sync_lite_subscription(v2::SyncLiteSubscriptionRequest) -> v2::SyncLiteSubscriptionResponse;
 }
+
+macro_rules! partial_admin {
+    ($($name:ident $method:ident($request:ident) -> $response:ident;)*) => {
+        /// An admin service for tests, which implements only the RPCs that it is asked.
+        #[tonic::async_trait]
+        pub trait PartialAdmin: Send + Sync + 'static {$(
+            async fn $method(
+                &self,
+                _: tonic::Request<crate::admin::$request>,
+            ) -> tonic::Result<tonic::Response<crate::admin::$response>> {
+                Err(tonic::Status::unimplemented(stringify!($name)))
+            }
+        )*}
+
+        #[tonic::async_trait]
+        impl<T: PartialAdmin> crate::admin::admin_server::Admin for T {$(
+            async fn $method(
+                &self,
+                request: tonic::Request<crate::admin::$request>,
+            ) -> tonic::Result<tonic::Response<crate::admin::$response>> {
+                PartialAdmin::$method(self, request).await
+            }
+        )*}
+    };
+}
+
+with_admin_rpcs!(partial_admin);

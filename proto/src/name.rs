@@ -12,9 +12,6 @@ use crate::{
     v2,
 };
 
-#[doc(hidden)]
-pub use self::NameKind as Word;
-
 /// A string that is not a valid name of its kind.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the {word} {flaw}")]

@@ -7,16 +7,13 @@ use std::{
     collections::BTreeMap,
     io::{self, ErrorKind},
     net::{IpAddr, SocketAddr, ToSocketAddrs},
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use tokio::{net::TcpStream, sync::watch, task::JoinSet, time::timeout};
 
-use crate::{
-    address::{split_address, strip_brackets},
-    internal::Unpoisoned,
-};
+use crate::address::{split_address, strip_brackets};
 
 /// The longest wait for a name without a known address.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -134,7 +131,7 @@ pub fn prefetch(address: &str) {
 
 /// Each name that has never resolved, with the reason.
 pub fn unresolved() -> Vec<String> {
-    let names = NAMES.lock().unpoisoned();
+    let names = NAMES.lock();
     let describe = |(host, name): (&String, &watch::Sender<Name>)| {
         let name = name.borrow();
         let is_overdue = name.started.is_some_and(|at| at.elapsed() > OVERDUE_AFTER);
@@ -182,7 +179,7 @@ fn look_up(host: &str, max_age: Duration) -> watch::Receiver<Name> {
 }
 
 fn entry(host: &str) -> watch::Sender<Name> {
-    let mut names = NAMES.lock().unpoisoned();
+    let mut names = NAMES.lock();
     if let Some(name) = names.get(host) {
         return name.clone();
     }

@@ -12,11 +12,6 @@ use sha2::Sha256;
 
 use crate::{Timestamp, clock};
 
-#[doc(hidden)]
-pub use self::{
-    OperatorAuthError as NotAnOperator, TOKEN_HEADER as PROOF, TOKEN_VALIDITY as VALID,
-};
-
 /// Request header of an admin call: the HMAC token.
 pub const TOKEN_HEADER: &str = "x-raftmq-operator";
 /// A token is valid for this long before and after its time, to allow for clock skew.

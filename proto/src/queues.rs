@@ -92,7 +92,6 @@ impl Stage {
 
 impl TopicMove {
     /// Whether new messages are held back from consumers in its stage.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_in_hold_stage(&self) -> bool {
         use Stage::{RolledBackHeld, RollingBack, SwitchedHeld, Switching};

@@ -4,9 +4,6 @@ use std::fmt::Write as _;
 
 use thiserror::Error;
 
-#[doc(hidden)]
-pub use self::InvalidText as Flaw;
-
 /// Why a string was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum InvalidText {

@@ -8,9 +8,6 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
-#[doc(hidden)]
-pub use self::{override_version as pretend, supported as ours};
-
 /// The range of wire versions that a process supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Versions {

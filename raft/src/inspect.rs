@@ -8,7 +8,7 @@ use std::sync::Arc;
 use commitlog::inspect::{self, EntryInfo};
 use commitlog::position::LogIndex;
 use commitlog::{Disk, FileDisk};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 
 use crate::bootstrap::identity::{self, LOG_DIR};
 use crate::log::vote;

@@ -13,7 +13,7 @@ use commitlog::{CommitLog, Disk, FileDisk, Identity, Recovered};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper_util::rt::TokioIo;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::limits::PEER_DESCRIPTOR_SHARE;
 use proto::net;
 use rustix::process::{Resource, getrlimit};

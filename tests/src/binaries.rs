@@ -73,4 +73,4 @@ fn build() -> PathBuf {
 }
 
 /// The feature level that these binaries understand.
-pub const LEVEL: u32 = proto::internal::build_info::FEATURE_LEVEL;
+pub const LEVEL: u32 = proto::build_info::FEATURE_LEVEL;

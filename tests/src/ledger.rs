@@ -1,11 +1,10 @@
 //! The history that all clients of one test share, with one clock.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
 use jepsen::{Action, Event, History, Message, Outcome, Verdict};
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The operations of all clients of a test.
 #[derive(Debug)]
@@ -29,7 +28,7 @@ impl Ledger {
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
-        self.records.lock().unpoisoned()
+        self.records.lock()
     }
 
     /// Nanoseconds since the ledger was opened.

@@ -10,11 +10,12 @@ use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use proto::{internal::Unpoisoned, v2::Code};
+use parking_lot::Mutex;
+use proto::v2::Code;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -130,7 +131,7 @@ impl Library {
         let count = AtomicU64::new(0);
         let library = Self { language, input, reports, count, errors, _child: child };
         eventually(&format!("{} is ready", language.name()), START, async || {
-            let reports = library.reports.lock().unpoisoned();
+            let reports = library.reports.lock();
             assert!(!reports.ended, "it ended:\n{}", library.complaints());
             if reports.ready { Ok(()) } else { Err("not ready".to_owned()) }
         })
@@ -149,7 +150,7 @@ impl Library {
         arguments["n"] = json!(n);
         arguments["do"] = json!(method);
         let (sender, response) = oneshot::channel();
-        self.reports.lock().unpoisoned().waiting.insert(n, sender);
+        self.reports.lock().waiting.insert(n, sender);
         let line = format!("{arguments}\n");
         self.input.lock().await.write_all(line.as_bytes()).await.expect("it reads its input");
         match tokio::time::timeout(CALL, response).await {
@@ -166,7 +167,7 @@ impl Library {
     }
 
     fn events(&self, event: &str, client: &str) -> Vec<Incoming> {
-        let reports = self.reports.lock().unpoisoned();
+        let reports = self.reports.lock();
         let of = reports.events.iter().filter(|e| e.event == event && e.client == client);
         of.map(|e| e.message.clone()).collect()
     }
@@ -376,7 +377,7 @@ async fn listen(output: ChildStdout, reports: Arc<Mutex<Reports>>, file: PathBuf
         let _ = writeln!(copy, "{line}");
         // Libraries print to standard output too; lines that are not reports are theirs.
         let Ok(report) = serde_json::from_str::<Value>(&line) else { continue };
-        let mut reports = reports.lock().unpoisoned();
+        let mut reports = reports.lock();
         match report["event"].as_str() {
             Some("ready") => reports.ready = true,
             Some("answer") => {
@@ -392,7 +393,7 @@ async fn listen(output: ChildStdout, reports: Arc<Mutex<Reports>>, file: PathBuf
             _ => {}
         }
     }
-    let mut reports = reports.lock().unpoisoned();
+    let mut reports = reports.lock();
     reports.ended = true;
     reports.waiting.clear();
 }

@@ -3,11 +3,10 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitStatus;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::binaries;
 use crate::http;
@@ -35,7 +34,7 @@ impl NameServer {
     /// # Panics
     /// When another test thread panicked while it held the process.
     pub fn process(&self) -> MutexGuard<'_, Process> {
-        self.process.lock().unpoisoned()
+        self.process.lock()
     }
 
     pub fn start(&self) {

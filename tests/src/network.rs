@@ -9,9 +9,10 @@
 use std::future::Future;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use jepsen::net::{Cut, Rules, Switch, unshare_arguments};
+use parking_lot::Mutex;
 
 use crate::slots::alone;
 
@@ -108,7 +109,7 @@ impl Network {
     /// # Panics
     /// If the system tool fails.
     pub fn cut(&self, one: u64, other: u64) {
-        let mut cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cuts = self.cuts.lock();
         cuts.extend(Cut::between(self.address(one), self.address(other)));
         self.rules.set(0, "cut", cuts.clone()).expect("a drop rule");
     }
@@ -118,7 +119,7 @@ impl Network {
     /// # Panics
     /// If the system tool fails.
     pub fn mend(&self) {
-        self.cuts.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.cuts.lock().clear();
         self.rules.clear().expect("the drop rules are removed");
     }
 }

@@ -6,12 +6,12 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use jepsen::db::arguments::{CLIENT_PORT, METRICS_PORT, RAFT_PORT, replica};
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 use raftmq_client::Credentials;
 
 use crate::address::Host;
@@ -95,7 +95,7 @@ impl Node {
     /// # Panics
     /// When another test thread panicked while it held the process.
     pub fn process(&self) -> MutexGuard<'_, Process> {
-        self.process.lock().unpoisoned()
+        self.process.lock()
     }
 
     pub fn start(&self) {

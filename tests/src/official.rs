@@ -6,11 +6,11 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use jepsen::{Action, Event, History, Message, Outcome};
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -257,13 +257,13 @@ impl Official {
     /// Never: no holder of the lock panics.
     #[must_use]
     pub fn lines(&self) -> Vec<Line> {
-        self.lines.lock().unpoisoned().clone()
+        self.lines.lock().clone()
     }
 
     /// The lines of one kind.
     #[must_use]
     pub fn of(&self, event: &str) -> Vec<Line> {
-        let lines = self.lines.lock().unpoisoned();
+        let lines = self.lines.lock();
         lines.iter().filter(|l| l.event == event).cloned().collect()
     }
 
@@ -304,7 +304,7 @@ impl Official {
                 // Its last lines may still be in the pipe.
                 self.read_to_end().await;
             }
-            let lines = self.lines.lock().unpoisoned();
+            let lines = self.lines.lock();
             let have = lines.iter().filter(|l| l.event == event).count();
             if have >= count {
                 return Ok(());
@@ -414,7 +414,7 @@ async fn read(output: tokio::process::ChildStdout, lines: Arc<Mutex<Vec<Line>>>,
         let _ = writeln!(copy, "{text}");
         // Libraries print to standard output too; lines that are not reports are theirs.
         if let Ok(line) = serde_json::from_str(&text) {
-            lines.lock().unpoisoned().push(line);
+            lines.lock().push(line);
         }
     }
 }

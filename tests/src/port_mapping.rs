@@ -2,11 +2,11 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -105,8 +105,8 @@ impl PortMapping {
 }
 
 impl Link {
-    fn conditions(&self) -> std::sync::MutexGuard<'_, Conditions> {
-        self.conditions.lock().unpoisoned()
+    fn conditions(&self) -> parking_lot::MutexGuard<'_, Conditions> {
+        self.conditions.lock()
     }
 
     async fn relay(self: Arc<Self>, mut outer: TcpStream, to: SocketAddr) -> io::Result<()> {
@@ -159,7 +159,7 @@ impl Link {
     /// When `len` more bytes have been transmitted; `None` if their connection is forgotten.
     fn transmit(&self, len: usize, used: &Mutex<Instant>) -> Option<Instant> {
         let mut link = self.conditions();
-        let mut used = used.lock().unpoisoned();
+        let mut used = used.lock();
         if link.idle_limit.is_some_and(|limit| used.elapsed() > limit) {
             self.forgotten.fetch_add(1, Ordering::Relaxed);
             return None;

@@ -4,9 +4,8 @@ use std::net::{IpAddr, TcpStream};
 use std::ops::Range;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::sync::Mutex;
 
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 
 /// Above the servers' defaults, and below the range of outgoing connections and of port 0.
 const PORTS: Range<u16> = 21_000..32_700;
@@ -23,7 +22,7 @@ pub(crate) fn reserve(host: IpAddr) -> u16 {
         if let Ok(reservation) = UnixDatagram::bind_addr(&name.expect("a short name"))
             && TcpStream::connect((host, port)).is_err()
         {
-            RESERVATIONS.lock().unpoisoned().push(reservation);
+            RESERVATIONS.lock().push(reservation);
             return port;
         }
     }

@@ -3,10 +3,7 @@
 use std::{
     error::Error as _,
     ops::Range,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -19,7 +16,7 @@ use object_store::{
     Error, GetOptions, GetResult, ObjectStore, ObjectStoreExt, PutOptions, PutPayload, Result,
     RetryError, path::Path as Key,
 };
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use reqwest::StatusCode;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -147,7 +144,7 @@ impl Client {
             return self.objects.put(key, payload).await.map(drop);
         };
         let mib = payload.content_length() as f64 / f64::from(1 << 20);
-        let time_per_mib = || remote.time_per_mib.lock().unpoisoned();
+        let time_per_mib = || remote.time_per_mib.lock();
         let max = remote.timeout + MAX_TIME_PER_MIB.mul_f64(mib);
         let mut limit = max.min(FIRST_ATTEMPT + time_per_mib().mul_f64(mib));
         loop {

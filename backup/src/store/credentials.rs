@@ -1,16 +1,13 @@
 //! Keeps a temporary key in use while its issuer is down.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt;
 use object_store::{
     CredentialProvider, Result,
     aws::{AwsCredential, AwsCredentialProvider},
 };
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::error::describe;
@@ -48,7 +45,7 @@ impl KeptCredentials {
 impl Shared {
     async fn renew(self: Arc<Self>) -> Result<Arc<AwsCredential>> {
         let result = self.issuer.get_credential().await;
-        let mut last = self.last.lock().unpoisoned();
+        let mut last = self.last.lock();
         match (&result, &mut *last) {
             (Ok(key), _) => {
                 let until = Instant::now() + REMAINING_LIFETIME;
@@ -72,7 +69,7 @@ impl Shared {
 
     /// The key that is still valid, and whether the caller is the one to renew it.
     fn current(&self) -> Option<(Arc<AwsCredential>, bool)> {
-        let mut last = self.last.lock().unpoisoned();
+        let mut last = self.last.lock();
         let kept = last.as_mut().filter(|kept| Instant::now() < kept.until)?;
         Some((Arc::clone(&kept.key), !std::mem::replace(&mut kept.is_renewing, true)))
     }

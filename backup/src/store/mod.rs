@@ -68,6 +68,10 @@ impl Store {
             }
             Some(bucket) => {
                 // Fails if one is installed already, which serves as well.
+                #[expect(
+                    deprecated,
+                    reason = "the other provider is a second cryptography library to compile"
+                )]
                 let _ = rustls::crypto::ring::default_provider().install_default();
                 let environment = std::env::vars_os().filter_map(|(name, value)| {
                     Some((name.into_string().ok()?, value.into_string().ok()?))

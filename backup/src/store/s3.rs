@@ -212,6 +212,10 @@ mod tests {
     async fn reads_after_the_pool_died(variables: &str) -> bool {
         const POOLED: usize = 4;
         const RESPONSE: &[u8] = b"HTTP/1.1 206 Partial Content\r\ncontent-range: bytes 0-0/1\r\ncontent-length: 1\r\n\r\nx";
+        #[expect(
+            deprecated,
+            reason = "the other provider is a second cryptography library to compile"
+        )]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("s3://b?endpoint=http://{}", listener.local_addr().unwrap());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 
 use super::session::Session;
 use crate::{

@@ -1,7 +1,7 @@
 //! Relates the leader's log to the backups in the store: its own, and those that it starts from.
 
-use proto::internal::ErrorChain;
-use proto::internal::standby::epoch_of;
+use proto::ErrorChain;
+use proto::standby::epoch_of;
 
 use super::session::Leader;
 use crate::{

@@ -1,12 +1,10 @@
 //! The uploader's progress and failures, for metrics and operators.
 
-use std::{
-    sync::{Mutex, MutexGuard},
-    time::Duration,
-};
+use std::time::Duration;
 
-use proto::internal::ErrorChain;
-use proto::{Timestamp, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::ErrorChain;
+use proto::Timestamp;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},
@@ -87,7 +85,7 @@ impl Status {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unpoisoned()
+        self.inner.lock()
     }
 
     pub(super) fn set_divergence(&self, error: Option<String>) {

@@ -1,6 +1,6 @@
 //! Long polls, reservations and byte budgets on the leader.
 
-pub use gateway::capacity::{Budget, Lease};
+pub use gateway_core::capacity::{Budget, Lease};
 
 pub use crate::operations::delivery::pop::reservations::{
     QueueReservation, Reservation, ReservationTable, Reservations, ReservedOffsets,

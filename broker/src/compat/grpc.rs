@@ -11,7 +11,7 @@ pub use crate::api::grpc::sessions::SessionService;
 pub use self::GrpcAdapter as Edge;
 
 pub mod status {
-    use gateway::LeaderError;
+    use gateway_core::LeaderError;
     use proto::v2;
 
     use crate::{api, service_compat::error::Error};

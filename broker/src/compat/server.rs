@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::{FutureExt, TryFutureExt, future::BoxFuture};
-use gateway::{LogLevel, SecurityError, listener};
+use gateway_core::{LogLevel, SecurityError, listener};
 use proto::operator::SecretError;
 use raft::Runtimes;
 

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use proto::admin::{AddressProbe, ReplicaComparison};
-use proto::internal::differences;
+use proto::differences;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -123,9 +123,7 @@ async fn connect(address: &str) -> Result<(), String> {
 }
 
 fn probe(from_node_id: u64, node_id: u64, address: &str, problem: &str) -> AddressProbe {
-    let mut probe = AddressProbe::default();
-    probe.from_node_id = from_node_id;
-    probe.node_id = node_id;
+    let mut probe = AddressProbe { from_node_id, node_id, ..Default::default() };
     address.clone_into(&mut probe.address);
     problem.clone_into(&mut probe.problem);
     probe

@@ -7,8 +7,8 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use gateway::{Directory, RemoteDirectory, admin::NodeAdmin, transport::Transport};
-use proto::internal::ErrorChain;
+use gateway_core::{Directory, RemoteDirectory, admin::NodeAdmin, transport::Transport};
+use proto::ErrorChain;
 use proto::{BrokerName, address::split_address, admin::BrokerStatsRequest};
 use raft::NodeId;
 use tokio::time::{Instant, sleep};

@@ -2,11 +2,11 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use gateway::{AdminFanout, RemoteDirectory};
+use gateway_core::{AdminFanout, RemoteDirectory};
 use proto::admin::{
     DescribeReplicasRequest, ReplicaComparison, ReplicaDifference, admin_server::Admin,
 };
-use proto::internal::differences;
+use proto::differences;
 use tokio::time::sleep;
 use tonic::Request;
 use tracing::{info, warn};
@@ -28,8 +28,7 @@ pub(super) async fn run(
     let mut previous = Vec::new();
     sleep(FIRST_DELAY).await;
     loop {
-        let mut request = DescribeReplicasRequest::default();
-        request.broker_name = broker.name().to_string();
+        let request = DescribeReplicasRequest { broker_name: broker.name().to_string() };
         let mut live = broker.view.live_settings();
         let response = admin.describe_replicas(Request::new(request)).await;
         live.extend(broker.view.live_settings());

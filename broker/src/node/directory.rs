@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use gateway::{GroupView, MemberView, RemoteDirectory};
+use gateway_core::{GroupView, MemberView, RemoteDirectory};
 use raft::Status;
 
 use super::route_feed::RouteFeed;

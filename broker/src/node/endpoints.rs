@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{FutureExt, future::BoxFuture};
-use gateway::internal::{build_info, supervisor::Readiness};
-use gateway::{Hops, http_endpoints::HttpEndpoints};
+use gateway_core::internal::{build_info, supervisor::Readiness};
+use gateway_core::{Hops, http_endpoints::HttpEndpoints};
+use proto::ErrorChain;
 use proto::clock::millis;
-use proto::internal::ErrorChain;
-use proto::internal::standby::standing_name;
+use proto::standby::standing_name;
 use proto::standby_rpc::Standing;
 use raft::{Health, LogIndex, NodeId, Status};
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::time::sleep;
 use tracing::warn;
 

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tracing::{debug, info};
 
 use crate::operations::Broker;

@@ -6,13 +6,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use gateway::internal::set_name_servers;
-use gateway::transport::Transport;
-use gateway::{AdminFanout, RemoteDirectory};
+use gateway_core::internal::set_name_servers;
+use gateway_core::transport::Transport;
+use gateway_core::{AdminFanout, RemoteDirectory};
 use proto::admin::{DescribeReplicasRequest, admin_server::Admin};
-use proto::internal::{ErrorChain, differences};
 use proto::registry::{SnapshotRequest, registry_client::RegistryClient};
 use proto::{BrokerName, limits::GRPC_BYTES};
+use proto::{ErrorChain, differences};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tonic::{Code, Request, transport::Endpoint};
@@ -132,8 +132,7 @@ impl NameServerChecks for Checks {
 
     fn check_replicas(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
-            let mut request = DescribeReplicasRequest::default();
-            request.broker_name = self.group.to_string();
+            let request = DescribeReplicasRequest { broker_name: self.group.to_string() };
             let response = self.admin.describe_replicas(Request::new(request)).await;
             let groups = response.map(|response| response.into_inner().groups).unwrap_or_default();
 

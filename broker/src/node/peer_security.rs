@@ -4,7 +4,7 @@ use std::{ffi::OsString, io, path::Path, sync::Arc};
 
 use commitlog::{CommitLog, Disk, Identity, Recovered};
 use futures::{FutureExt, StreamExt, future::BoxFuture};
-use gateway::{Io, Security};
+use gateway_core::{Io, Security};
 use raft::connections::{Connection, FrameAcceptor, Identified, Peer};
 use raft::{Platform, Port};
 use tokio::net::TcpListener;
@@ -21,7 +21,7 @@ pub(crate) struct SecuredPlatform {
 impl Platform for SecuredPlatform {
     fn listen<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Port>>> {
         Box::pin(async move {
-            let listener = gateway::listener::bind(addr).await?;
+            let listener = gateway_core::listener::bind(addr).await?;
             Ok(Box::new(SecuredPort { listener, security: self.security.clone() }) as Box<dyn Port>)
         })
     }

@@ -198,8 +198,8 @@ impl Registration {
             }
             report.set_role(registry::Role::Learner);
             report.remoting_address = view.remoting_address;
-            let mut message = standby_rpc::RegisterRequest::default();
-            message.report = Some(report);
+            let mut message =
+                standby_rpc::RegisterRequest { report: Some(report), ..Default::default() };
             message.set_standing(replica.regions().standing());
             message.down_node_ids =
                 replica.group.health().borrow().down.iter().map(|id| id.0).collect();
@@ -215,9 +215,10 @@ impl Registration {
             return;
         }
 
-        let mut request = standby_rpc::ReportStandbysRequest::default();
-        request.broker_name = self.broker.name().to_string();
-        request.standbys = self.broker.replica.regions().view().standbys;
+        let request = standby_rpc::ReportStandbysRequest {
+            broker_name: self.broker.name().to_string(),
+            standbys: self.broker.replica.regions().view().standbys,
+        };
         // A NameServer of an earlier release lacks this call.
         if let Err(status) = StandbyRegistryClient::new(channel).report_standbys(request).await {
             debug!(%status, "failed to report the standbys");
@@ -354,12 +355,9 @@ impl Reporter {
         }
         let topics = update.to_wire();
         let topics_version = self.feed.version;
-        let mut request =
-            Request::new(RegisterRequest { topics_version, has_topics, topics, ..report });
-        if !has_topics {
-            request.metadata_mut().insert(header::TOPICS_BASE, base.into());
-        }
-        request
+        let topics_base = (!has_topics).then_some(base);
+        let report = RegisterRequest { topics_version, has_topics, topics, topics_base, ..report };
+        proto::legacy::registration::request(report)
     }
 
     /// Sends one registration, and returns the time until the next. A node whose group has not

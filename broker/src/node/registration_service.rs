@@ -1,14 +1,12 @@
 //! Gives this node's registration to the NameServers of the other region, which it does not know.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use gateway::{Directory, RemoteDirectory};
+use gateway_core::{Directory, RemoteDirectory};
+use parking_lot::Mutex;
+use proto::registry::{RegisterRequest, Role};
 use proto::standby_rpc::registrations_server::Registrations;
 use proto::standby_rpc::{FetchRequest, FetchResponse};
-use proto::{
-    internal::Unpoisoned,
-    registry::{RegisterRequest, Role},
-};
 use tonic::{Request, Response, Status};
 
 use super::registration::Registration;
@@ -29,7 +27,7 @@ impl RegistrationService {
     /// Adds all topics, unless the caller has them.
     fn add_topics(&self, report: &mut RegisterRequest, known_version: u64) {
         let view = self.registration.broker.view();
-        let mut feed = self.feed.lock().unpoisoned();
+        let mut feed = self.feed.lock();
         feed.read(view);
 
         if known_version == 0 || known_version != feed.version {

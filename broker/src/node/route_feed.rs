@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use gateway::TopicRoute;
-use gateway::directory::{TopicChanges, TopicUpdate};
+use gateway_core::TopicRoute;
+use gateway_core::directory::{TopicChanges, TopicUpdate};
 use proto::Topic;
 
 use crate::{operations::route, replica::View};

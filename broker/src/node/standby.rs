@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use gateway::auth::Authorizer;
-use gateway::internal::{confirm_users, serve_clients};
-use gateway::{Gateway, RemoteDirectory};
+use gateway_core::auth::Authorizer;
+use gateway_core::internal::{confirm_users, serve_clients};
+use gateway_core::{Gateway, RemoteDirectory};
 use proto::standby_rpc::Standing;
 use raft::internal::join_as_standby;
 use tokio::time::{Instant, timeout};

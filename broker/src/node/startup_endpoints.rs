@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
-use gateway::http_endpoints::HttpEndpoints;
-use gateway::internal::{build_info, supervisor::Readiness};
+use gateway_core::http_endpoints::HttpEndpoints;
+use gateway_core::internal::{build_info, supervisor::Readiness};
 use raft::Startup;
 use serde_json::json;
 

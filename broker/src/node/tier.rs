@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt;
-use gateway::{AdminFanout, RemoteDirectory};
+use gateway_core::{AdminFanout, RemoteDirectory};
 use proto::admin::{DescribeReplicasRequest, admin_server::Admin};
 use raft::NodeId;
 use rand::seq::IteratorRandom;
@@ -94,8 +94,7 @@ pub(super) async fn avoid_leading(broker: Arc<Broker>, peers: Peers) {
 /// A voter that can use the store, unless this replica can again. If the fault is in this replica's
 /// settings, any other voter is worth a try.
 async fn choose_successor(broker: &Broker, peers: &Peers) -> Option<NodeId> {
-    let mut request = DescribeReplicasRequest::default();
-    request.broker_name = broker.name().to_string();
+    let request = DescribeReplicasRequest { broker_name: broker.name().to_string() };
     let response = peers.describe_replicas(Request::new(request)).await;
     let groups = response.map(|response| response.into_inner().groups).unwrap_or_default();
     let replicas = groups.iter().flat_map(|group| &group.replicas);

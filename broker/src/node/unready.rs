@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use gateway::http_endpoints::HttpEndpoints;
-use gateway::internal::{is_known_leaderless, release_clients};
-use gateway::{Directory, Gateway, RemoteDirectory};
+use gateway_core::http_endpoints::HttpEndpoints;
+use gateway_core::internal::{is_known_leaderless, release_clients};
+use gateway_core::{Directory, Gateway, RemoteDirectory};
 use proto::BrokerName;
 use tokio::net::TcpStream;
 use tokio::sync::watch;

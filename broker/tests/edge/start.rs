@@ -8,7 +8,7 @@ use broker::{
     server::{Server, ServerError},
 };
 use clap::Parser;
-use gateway::LogLevel;
+use gateway_core::LogLevel;
 use raft::{Role, Runtimes};
 use rustix::process::{Pid, Signal, kill_process};
 

@@ -30,7 +30,7 @@ use crate::security::SecurityArgs;
 
 #[derive(Debug, Parser)]
 #[command(name = "mqadmin", about = "Administers a RaftMQ cluster.")]
-#[command(version = proto::internal::build_info::version_text())]
+#[command(version = proto::build_info::version_text())]
 pub(crate) struct Args {
     /// Addresses of any NameServers or brokers: HOST:PORT, separated by `;`.
     #[arg(

@@ -27,7 +27,7 @@ use crate::output::Report;
 
 #[derive(Debug, Parser)]
 #[command(name = "mqadmin", about = "Administers a RaftMQ cluster.")]
-#[command(version = proto::internal::build_info::version_text())]
+#[command(version = proto::build_info::version_text())]
 pub struct Args {
     /// Addresses of any NameServers or brokers: HOST:PORT, separated by `;`.
     #[arg(

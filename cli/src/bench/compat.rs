@@ -8,7 +8,7 @@ use crate::{connect::Connector, output::Report};
 
 #[derive(Debug, Parser)]
 #[command(name = "mqbench", about = "Benchmarks a RaftMQ or RocketMQ 5 cluster.")]
-#[command(version = proto::internal::build_info::version_text())]
+#[command(version = proto::build_info::version_text())]
 pub struct Args {
     /// Print JSON instead of tables.
     #[arg(long, global = true)]

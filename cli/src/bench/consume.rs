@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::{Duration, Instant},
@@ -11,8 +11,9 @@ use std::{
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use futures::future::join_all;
+use parking_lot::Mutex;
 use prost::Message as _;
-use proto::{ConsumerGroup, Topic, clock, internal::Unpoisoned, limits, v2};
+use proto::{ConsumerGroup, Topic, clock, limits, v2};
 use serde::Serialize;
 use tokio::{sync::watch, task::JoinSet, time};
 
@@ -171,8 +172,8 @@ impl Consumers {
 }
 
 impl Shared {
-    fn counters(&self) -> std::sync::MutexGuard<'_, Counters> {
-        self.counters.lock().unpoisoned()
+    fn counters(&self) -> parking_lot::MutexGuard<'_, Counters> {
+        self.counters.lock()
     }
 
     fn arrived(&self, message: &v2::Message, at: Instant) {

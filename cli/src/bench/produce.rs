@@ -2,14 +2,15 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use anyhow::Result;
-use proto::{SendMessageRequest, internal::Unpoisoned, v2};
+use parking_lot::Mutex;
+use proto::{SendMessageRequest, v2};
 use tokio::{task::JoinSet, time};
 
 use super::{
@@ -84,7 +85,7 @@ pub(super) async fn run(
     }
     progress.watch("sending", window, || recorded(&shared).total(), &mut senders).await?;
     let shared = Arc::into_inner(shared).expect("the senders are gone");
-    let sends = shared.recorder.into_inner().expect("no sender panicked").summary();
+    let sends = shared.recorder.into_inner().summary();
     Ok(ProduceStats { sends, not_sent: shared.pace.not_sent() })
 }
 
@@ -95,8 +96,8 @@ pub(super) fn template(load: &LoadArgs, run: Run, queue_id: i32) -> Result<Templ
     Template::new(run, &spec)
 }
 
-fn recorded(shared: &Shared) -> std::sync::MutexGuard<'_, Recorder> {
-    shared.recorder.lock().unpoisoned()
+fn recorded(shared: &Shared) -> parking_lot::MutexGuard<'_, Recorder> {
+    shared.recorder.lock()
 }
 
 async fn send_until_the_end(mut client: Client, shared: Arc<Shared>) {
@@ -116,7 +117,7 @@ async fn send_until_the_end(mut client: Client, shared: Arc<Shared>) {
                 backoff = INITIAL_BACKOFF;
                 recorded(&shared).success(due, ended, count);
                 if let Some(stored) = &shared.stored {
-                    let mut stored = stored.lock().unpoisoned();
+                    let mut stored = stored.lock();
                     for number in first..first + count {
                         stored.insert(number);
                     }

@@ -1,16 +1,11 @@
 //! A produce stream, which batches sends into the gRPC messages of one call.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use proto::{
-    SendMessageRequest,
-    internal::Unpoisoned,
-    limits,
+    SendMessageRequest, limits,
     produce::{Results, Send as SendOne, Sends, produce_client::ProduceClient},
     v2::SendMessageResponse,
 };
@@ -76,7 +71,7 @@ async fn write(
     while submitted.recv_many(&mut batch, MAX_BATCH).await > 0 {
         let mut sends = Vec::with_capacity(batch.len());
         {
-            let mut waiting = waiting.lock().unpoisoned();
+            let mut waiting = waiting.lock();
             for (request, responder) in batch.drain(..) {
                 waiting.insert(next, responder);
                 let messages = request.messages;
@@ -92,7 +87,7 @@ async fn write(
 
 async fn read(mut results: Streaming<Results>, waiting: PendingResponses) {
     while let Some(Ok(Results { results })) = results.next().await {
-        let mut waiting = waiting.lock().unpoisoned();
+        let mut waiting = waiting.lock();
         for result in results {
             if let Some(responder) = waiting.remove(&result.id) {
                 // The caller may have timed out.
@@ -101,5 +96,5 @@ async fn read(mut results: Streaming<Results>, waiting: PendingResponses) {
         }
     }
     // Dropping the senders wakes all waiters.
-    waiting.lock().unpoisoned().clear();
+    waiting.lock().clear();
 }

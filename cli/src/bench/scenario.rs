@@ -1,11 +1,12 @@
 //! The steps of each `mqbench` command.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
 use proto::v2;
 use tokio::time;
 
@@ -188,7 +189,7 @@ pub(super) async fn both(
         produce::run(load, &target.clients, &target.queues, target.run, window, bit_set, &progress)
             .await?;
 
-    let stored = stored.lock().expect("the senders are gone").clone();
+    let stored = stored.lock().clone();
     let ended = Instant::now();
     while consumers.missing(&stored) > 0 && ended.elapsed() < args.drain {
         time::sleep(POLL).await;

@@ -4,6 +4,6 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     cli::exit_on_panic();
-    proto::internal::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
+    proto::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
     cli::bench::main()
 }

@@ -25,7 +25,7 @@ fn failing_and_healthy() -> (Cluster, Cluster, String) {
 }
 
 fn error(fate: Fate) -> admin::Error {
-    admin::Error { fate: fate.into(), message: "no leader".into() }
+    admin::Error { fate: fate.into(), message: "no leader".into(), ..Default::default() }
 }
 
 #[test]

@@ -403,7 +403,8 @@ fn help_shows_an_example() {
 fn the_exit_code_tells_how_it_ended() {
     let cluster = Cluster::start();
     for (fate, code) in [(Fate::Rejected, 1), (Fate::NotDone, 3), (Fate::Unknown, 4)] {
-        let error = admin::Error { fate: fate as i32, message: "because".into() };
+        let error =
+            admin::Error { fate: fate as i32, message: "because".into(), ..Default::default() };
         cluster.fake.0.lock().unwrap().refuse = Some(error);
         let refused = cluster.mqadmin("updateTopic -t orders");
         assert_eq!(refused.status.code(), Some(code));
@@ -433,7 +434,8 @@ fn with_json_an_error_is_json_and_keeps_its_exit_code() {
         (Fate::NotDone, "not_applied", 3),
         (Fate::Unknown, "outcome_unknown", 4),
     ] {
-        let error = admin::Error { fate: fate as i32, message: "because".into() };
+        let error =
+            admin::Error { fate: fate as i32, message: "because".into(), ..Default::default() };
         cluster.fake.0.lock().unwrap().refuse = Some(error);
         check("updateTopic -t orders", kind, code, "because");
     }

@@ -54,6 +54,7 @@ impl Users for FakeUsers {
         let error = (name == "unlucky").then(|| admin::Error {
             fate: admin::error::Fate::NotDone.into(),
             message: "no leader".into(),
+            ..Default::default()
         });
         let unchanged = name == "absent";
         state.changes.push((name, change.unwrap()));

@@ -7,7 +7,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use proto::internal::replace_file;
+use proto::replace_file;
 
 use crate::MessageQueue;
 

@@ -8,9 +8,10 @@ mod crash;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 pub use self::crash::Loss;
 use crate::disk::{DirLock, Disk, DiskFile};
@@ -98,7 +99,7 @@ impl SimDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of the simulated disk panics")
+        self.state.lock()
     }
 
     /// Number of calls so far; reads, listings and syncs count too.

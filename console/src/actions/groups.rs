@@ -8,7 +8,7 @@ use proto::{
         change_request::Change,
     },
     clock::millis,
-    internal::spec::DEFAULT_ATTEMPTS,
+    spec::DEFAULT_ATTEMPTS,
 };
 
 use crate::{
@@ -71,9 +71,11 @@ pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
     }
     let backoff =
         steps(change.backoff.as_ref().map_or(&before.backoff_ms, |backoff| &backoff.steps_ms));
-    let mut request = AlterSpecRequest::default();
-    request.group = Some(change);
-    request.create_only = !form.has("edit");
+    let request = AlterSpecRequest {
+        group: Some(change),
+        create_only: !form.has("edit"),
+        ..Default::default()
+    };
     Ok(Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
         .leading_to(page)
         .detail("Delivery order", if fifo { "FIFO" } else { tr("concurrent") })

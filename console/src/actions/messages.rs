@@ -112,10 +112,8 @@ pub(super) fn resend(form: &Params) -> Result<Plan, Problem> {
     });
     let lines = lines.collect::<Vec<_>>().join("\n");
     let mut steps = selected.into_iter().map(|(broker, offsets)| {
-        let mut request = ResendDeadLettersRequest::default();
-        request.group = group.clone();
-        request.broker_name = broker.into();
-        request.offsets = offsets;
+        let request =
+            ResendDeadLettersRequest { group: group.clone(), broker_name: broker.into(), offsets };
         Step::Resend(request)
     });
     let back = link("/messages", &[("topic", &format!("{DEAD_LETTER_PREFIX}{group}"))]);
@@ -127,12 +125,13 @@ pub(super) fn resend(form: &Params) -> Result<Plan, Problem> {
 }
 
 pub(super) fn resend_message(form: &Params) -> Result<Plan, Problem> {
-    let mut request = ResendMessageRequest::default();
-    request.group = form.required::<ConsumerGroup>("group")?.to_string();
-    request.topic = form.required::<Topic>("topic")?.to_string();
-    request.broker_name = form.text("broker").to_owned();
-    request.queue_id = form.required("queue")?;
-    request.offset = form.required("offset")?;
+    let request = ResendMessageRequest {
+        group: form.required::<ConsumerGroup>("group")?.to_string(),
+        topic: form.required::<Topic>("topic")?.to_string(),
+        broker_name: form.text("broker").to_owned(),
+        queue_id: form.required("queue")?,
+        offset: form.required("offset")?,
+    };
     let place = ["topic", "broker", "queue", "offset"].map(|name| (name, form.text(name)));
     let title = text("Resend a message of {0} to {1}", &[&request.topic, &request.group]);
     Ok(Plan::new(title, link("/message", &place), Step::ResendMessage(request))

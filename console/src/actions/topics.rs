@@ -91,10 +91,12 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     let hosts =
         if broker_names.is_empty() { all_brokers(ctx).await? } else { broker_names.clone() };
     for broker_name in hosts {
-        let mut host = TopicHost::default();
-        host.broker_name = broker_name;
-        host.write_queues = Some(queues);
-        host.permission = Some(permission.into());
+        let host = TopicHost {
+            broker_name,
+            write_queues: Some(queues),
+            permission: Some(permission.into()),
+            ..Default::default()
+        };
         change.hosts.push(host);
     }
 
@@ -106,9 +108,7 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     };
     let brokers =
         if broker_names.is_empty() { tr("all").to_owned() } else { broker_names.join(", ") };
-    let mut request = AlterSpecRequest::default();
-    request.topic = Some(change);
-    request.create_only = create_only;
+    let request = AlterSpecRequest { topic: Some(change), create_only, ..Default::default() };
     let order_warning =
         if create_only { String::new() } else { order_warning(&ctx.api, request.clone()).await };
     let plan = Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
@@ -130,10 +130,12 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     if create_only || !sets_retention {
         return Ok(plan);
     }
-    let mut preview = PreviewRetentionRequest::default();
-    preview.topic = name;
-    preview.ms = Some(ms);
-    preview.bytes = (bytes != before.retention_bytes).then_some(bytes);
+    let preview = PreviewRetentionRequest {
+        topic: name,
+        ms: Some(ms),
+        bytes: (bytes != before.retention_bytes).then_some(bytes),
+        ..Default::default()
+    };
     Ok(warn_of_expiry(&ctx.api, plan, preview).await)
 }
 

@@ -104,9 +104,8 @@ async fn missing_topic(api: &mut Api, name: &str) -> Option<Problem> {
 
 /// A consumer group whose members are refused has no other trace on the brokers.
 async fn has_obstacles(api: &Api, group: &str) -> bool {
-    let mut request = ListStatsRequest::default();
-    request.group = group.to_owned();
-    request.with_groups = true;
+    let request =
+        ListStatsRequest { group: group.to_owned(), with_groups: true, ..Default::default() };
 
     let parts = complete(api, request).await.unwrap_or_default().groups;
     parts.iter().flat_map(|part| &part.diagnosis).any(|found| !found.obstacles.is_empty())

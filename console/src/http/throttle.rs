@@ -5,11 +5,11 @@
 use std::{
     collections::HashMap,
     net::{IpAddr, Ipv6Addr},
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
-use proto::internal::{TokenBucket, Unpoisoned};
+use parking_lot::Mutex;
+use proto::TokenBucket;
 
 /// Failures in a row before an address has to wait.
 const BURST: u64 = 10;
@@ -33,7 +33,7 @@ impl Throttle {
     ) -> Result<Result<T, E>, Duration> {
         let client = client_of(address);
         // Held during the login, so that concurrent attempts cannot exceed the burst.
-        let mut clients = self.0.lock().unpoisoned();
+        let mut clients = self.0.lock();
         let known = clients.get(&client).copied();
         let mut bucket = known.unwrap_or_else(|| TokenBucket::new(1, INTERVAL, BURST, now));
 
@@ -87,7 +87,7 @@ mod tests {
         for n in 0..u32::try_from(ADDRESSES).unwrap() + 100 {
             assert_eq!(attempt(&Ipv4Addr::from_bits(n).to_string(), start, Err(())), Ok(Err(())));
         }
-        assert_eq!(throttle.0.lock().unwrap().len(), ADDRESSES);
+        assert_eq!(throttle.0.lock().len(), ADDRESSES);
         assert_eq!(attempt("2001:db8::1", start, Ok(())), Err(INTERVAL));
         assert_eq!(attempt("2001:db8::1", start + INTERVAL, Err(())), Ok(Err(())));
         assert_eq!(attempt("2001:db8::1", start + INTERVAL, Err(())), Err(INTERVAL));

@@ -2,11 +2,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) struct Tokens<T> {
     capacity: usize,
@@ -49,7 +48,7 @@ impl<T> Tokens<T> {
     }
 
     fn unexpired(&self) -> MutexGuard<'_, HashMap<String, (Instant, T)>> {
-        let mut entries = self.entries.lock().unpoisoned();
+        let mut entries = self.entries.lock();
         entries.retain(|_, (since, _)| since.elapsed() < self.lifetime);
         entries
     }

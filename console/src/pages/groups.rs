@@ -119,9 +119,7 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
     let totals = stats::by_group(&measured.groups).remove(&*name);
     let mut lags = measured.history.clone();
     if let Some(totals) = totals.as_ref().filter(|_| api.is_complete()) {
-        let mut now = TrafficSample::default();
-        now.time_ms = wall_now().0;
-        now.lag = totals.lag;
+        let now = TrafficSample { time_ms: wall_now().0, lag: totals.lag, ..Default::default() };
         lags.push(now);
     }
     let has_dead_letters = totals.as_ref().is_some_and(|totals| totals.dead_letters > 0);
@@ -184,9 +182,11 @@ async fn latest_dead_letters(api: &Api, group: &str) -> Option<Value> {
     if !api.is_complete() || !api.may(&Permission::topic(&topic, Actions::GET)) {
         return None;
     }
-    let mut request = BrowseMessagesRequest::default();
-    request.topic = topic.clone();
-    request.max = LATEST_DEAD_LETTERS;
+    let request = BrowseMessagesRequest {
+        topic: topic.clone(),
+        max: LATEST_DEAD_LETTERS,
+        ..Default::default()
+    };
     let letters = api.read(request).await.messages;
     Some(context! {
         rows => letters

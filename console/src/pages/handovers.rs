@@ -37,8 +37,7 @@ pub(super) struct Handovers {
 
 impl Handovers {
     pub(super) async fn of_topic(api: &Api, topic: &str) -> Self {
-        let mut request = ListHandoversRequest::default();
-        request.topic = topic.to_owned();
+        let request = ListHandoversRequest { topic: topic.to_owned(), ..Default::default() };
 
         let permission = Permission::topic(topic, Actions::GET);
         let (listed, coverage) = api.read_optional(&permission, request).await;
@@ -46,8 +45,7 @@ impl Handovers {
     }
 
     pub(super) async fn of_group(api: &Api, group: &str) -> Self {
-        let mut request = ListHandoversRequest::default();
-        request.group = group.to_owned();
+        let request = ListHandoversRequest { group: group.to_owned(), ..Default::default() };
 
         let permission = Permission::group(group, Actions::GET);
         let (listed, coverage) = api.read_optional(&permission, request).await;
@@ -137,20 +135,24 @@ mod tests {
     /// Queue 1 has taken over message groups with placement 5. Queue 0 has three unfinished messages
     /// of this consumer group and placement.
     fn listing(group: &str, placement_version: u64) -> ListHandoversResponse {
-        let mut held = HeldQueue::default();
-        held.group = "ledger".into();
-        held.topic = "orders".into();
-        held.broker_name = "broker-a".into();
-        held.queue_id = 1;
-        held.placement_version = 5;
+        let held = HeldQueue {
+            group: "ledger".into(),
+            topic: "orders".into(),
+            broker_name: "broker-a".into(),
+            queue_id: 1,
+            placement_version: 5,
+            ..Default::default()
+        };
 
-        let mut backlog = HandoverBacklog::default();
-        backlog.group = group.into();
-        backlog.topic = "orders".into();
-        backlog.broker_name = "broker-a".into();
-        backlog.placement_version = placement_version;
-        backlog.undelivered = 2;
-        backlog.unacknowledged = 1;
+        let backlog = HandoverBacklog {
+            group: group.into(),
+            topic: "orders".into(),
+            broker_name: "broker-a".into(),
+            placement_version,
+            undelivered: 2,
+            unacknowledged: 1,
+            ..Default::default()
+        };
 
         let mut listed = ListHandoversResponse::default();
         listed.held.push(held);

@@ -7,10 +7,12 @@ use crate::api::Api;
 
 /// For the template. The page's own listing reports a broker group that does not respond.
 pub(super) async fn read(api: &Api, kind: LimitedKind) -> Value {
-    let mut request = ListSpecsRequest::default();
-    request.all_topics = kind == LimitedKind::Topic;
-    request.all_groups = kind == LimitedKind::Group;
-    request.with_lagging = true;
+    let request = ListSpecsRequest {
+        all_topics: kind == LimitedKind::Topic,
+        all_groups: kind == LimitedKind::Group,
+        with_lagging: true,
+        ..Default::default()
+    };
     let listed = api.read_quietly(request).await;
 
     let command = if kind == LimitedKind::Topic { "deleteTopic -t" } else { "deleteSubGroup -g" };

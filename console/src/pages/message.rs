@@ -49,10 +49,12 @@ pub(super) async fn browsed_at(
     offset: u64,
 ) -> Result<Option<BrowsedMessage>, Problem> {
     let mut request = BrowseMessagesRequest::default();
-    let mut end = MessageCursor::default();
-    end.broker_name = broker.into();
-    end.queue_id = queue_id;
-    end.offset = offset.saturating_add(1);
+    let end = MessageCursor {
+        broker_name: broker.into(),
+        queue_id,
+        offset: offset.saturating_add(1),
+        ..Default::default()
+    };
     request.topic = topic.into();
     request.broker_name = broker.into();
     request.queue_id = Some(queue_id);

@@ -78,14 +78,14 @@ pub(super) async fn read_page(
     if !ctx.params.has("sql") {
         return ctx.api.call(request).await;
     }
-    let mut scan = ScanMessagesRequest::default();
-    scan.query = Some(request);
+    let mut scan = ScanMessagesRequest { query: Some(request), ..Default::default() };
     ctx.params.text("sql").clone_into(&mut scan.sql);
     let scanned = ctx.api.call(scan).await?;
-    let mut page = BrowseMessagesResponse::default();
-    page.messages = scanned.messages;
-    page.next = scanned.next;
-    Ok(page)
+    Ok(BrowseMessagesResponse {
+        messages: scanned.messages,
+        next: scanned.next,
+        ..Default::default()
+    })
 }
 
 async fn browse(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
@@ -112,10 +112,12 @@ async fn browse(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
 
 fn parse_cursor(text: &str) -> Option<MessageCursor> {
     let mut parts = text.splitn(4, ':');
-    let mut cursor = MessageCursor::default();
-    cursor.stored_ms = parts.next()?.parse().ok()?;
-    cursor.queue_id = parts.next()?.parse().ok()?;
-    cursor.offset = parts.next()?.parse().ok()?;
+    let mut cursor = MessageCursor {
+        stored_ms: parts.next()?.parse().ok()?,
+        queue_id: parts.next()?.parse().ok()?,
+        offset: parts.next()?.parse().ok()?,
+        ..Default::default()
+    };
     parts.next()?.clone_into(&mut cursor.broker_name);
     Some(cursor)
 }

@@ -14,9 +14,7 @@ pub(super) const RETRY_PREFIX: &str = "%RETRY%";
 pub(super) const LATE_MS: u64 = 30_000;
 
 pub(super) fn of_groups() -> ListStatsRequest {
-    let mut request = ListStatsRequest::default();
-    request.with_groups = true;
-    request
+    ListStatsRequest { with_groups: true, ..Default::default() }
 }
 
 #[derive(Default)]

@@ -4,7 +4,7 @@ use minijinja::{Value, context};
 use proto::{
     acl::Actions,
     admin::{QueryTracesRequest, QueryTracesResponse, TraceEvent},
-    internal::trace::{self, Passage},
+    trace::{self, Passage},
     users::Permission,
 };
 

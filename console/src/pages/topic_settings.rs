@@ -6,8 +6,8 @@ use proto::{
     Topic,
     acl::Actions,
     admin::{ListSpecsRequest, TopicSpec},
-    internal::trace,
     queues::is_internal,
+    trace,
     users::Permission,
 };
 
@@ -25,8 +25,7 @@ pub(super) async fn read(api: &Api, topic: &str) -> TopicSettings {
         return TopicSettings::default();
     }
 
-    let mut request = ListSpecsRequest::default();
-    request.topic = topic.to_owned();
+    let request = ListSpecsRequest { topic: topic.to_owned(), ..Default::default() };
     let actions = Actions::GET.or(Actions::CREATE).or(Actions::UPDATE);
     let permission = Permission::topic(topic, actions);
     let (listed, coverage) = api.read_optional(&permission, request).await;

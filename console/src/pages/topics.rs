@@ -49,8 +49,7 @@ fn row(topic: &TopicInfo, totals: Option<&Value>) -> Value {
 }
 
 pub(crate) async fn list(ctx: RequestContext) -> Response {
-    let mut request = ListStatsRequest::default();
-    request.with_topics = true;
+    let request = ListStatsRequest { with_topics: true, ..Default::default() };
     let (listed, measured, leftovers) = join!(
         ctx.api.read(ListTopicsRequest {}),
         ctx.api.stats(request),

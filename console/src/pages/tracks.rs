@@ -6,7 +6,7 @@ use proto::admin::{
     LimitedKind, MessageTrack, RetryTrack, StoredMessage, TrackMessageRequest, TrackRetriesRequest,
     message_track::State, retry_track,
 };
-use proto::internal::trace::Passage;
+use proto::trace::Passage;
 
 use super::{
     handovers::{GroupQueue, Handovers},
@@ -33,11 +33,12 @@ pub(super) async fn table(
     };
     let tracks = api.read(request).await.tracks;
 
-    let mut request = TrackRetriesRequest::default();
-    request.topic = topic.to_owned();
-    request.broker_name = stored.broker_name.clone();
-    request.queue_id = stored.queue_id;
-    request.offset = stored.offset;
+    let request = TrackRetriesRequest {
+        topic: topic.to_owned(),
+        broker_name: stored.broker_name.clone(),
+        queue_id: stored.queue_id,
+        offset: stored.offset,
+    };
     let (retries, handovers, quotas) =
         join!(api.read(request), Handovers::of_topic(api, topic), Quotas::read(api));
 

@@ -4,7 +4,7 @@ use std::{error::Error, time::Duration};
 
 use minijinja::{Value, context};
 use plotters::prelude::*;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{
     admin::TrafficSample,
     clock::{millis, wall_now},

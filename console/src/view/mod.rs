@@ -15,7 +15,7 @@ use minijinja::{
     AutoEscape, Environment, Error, Value,
     value::{Kwargs, Rest},
 };
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 
 use crate::{
     http::link,
@@ -42,7 +42,7 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     environment.add_filter("time", format::time);
     environment.add_filter("exact_time", format::exact_time);
     environment.add_filter("relative", format::relative);
-    let build = proto::internal::build_info::current();
+    let build = proto::build_info::current();
     environment.add_global("version", format!("{} ({})", build.version, build.commit));
     environment
 });

@@ -5,16 +5,16 @@ use std::{
     collections::HashSet,
     fmt::Display,
     net::IpAddr,
-    sync::{LazyLock, Mutex},
+    sync::LazyLock,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family},
     registry::Registry,
 };
-use proto::internal::Unpoisoned;
 use tracing::warn;
 
 /// The `tracing` target of audit events.
@@ -110,7 +110,7 @@ impl Audit {
         enforced: bool,
     ) {
         self.refusals.get_or_create(&reason.label()).inc();
-        let mut recent = self.recent.lock().unpoisoned();
+        let mut recent = self.recent.lock();
         let Some(suppressed) = recent.admit(of, reason, Instant::now()) else { return };
         drop(recent);
         let Subject { user, source, operation } = of;

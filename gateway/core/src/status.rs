@@ -148,7 +148,11 @@ impl Refusal {
 
     /// The error for an admin response.
     pub fn to_admin(&self) -> admin::Error {
-        admin::Error { fate: self.outcome().into(), message: self.to_string() }
+        admin::Error {
+            fate: self.outcome().into(),
+            message: self.to_string(),
+            ..Default::default()
+        }
     }
 
     /// The status for a Telemetry stream, which has no payload for it.

@@ -4,19 +4,19 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use gateway_core::{Caller, auth::Access, capacity::shares::Shares, status::remoting::Rejection};
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use proto::{
     BrokerName, ConsumerGroup, Topic,
     acl::Actions,
     classic::{Announce, Client, Consumer, Subscription},
-    internal::Unpoisoned,
     limits::GRPC_BYTES,
     remoting::{self, Frame},
     users::Permission,
@@ -124,7 +124,7 @@ impl Clients {
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unpoisoned()
+        self.table.lock()
     }
 
     /// Registers the client of a connection, or changes it.

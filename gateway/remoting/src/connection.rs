@@ -5,7 +5,7 @@ use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc,
         atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering},
     },
     time::Duration,
@@ -16,7 +16,8 @@ use gateway_core::{
     capacity::account::{Account, Charge},
     status::remoting::Rejection,
 };
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::ErrorChain;
 use proto::{
     BrokerName, ConsumerGroup, QueueId, QueueOffset, Topic,
     remoting::{Frame, Header},
@@ -267,7 +268,7 @@ impl Connection {
     }
 
     fn awaited(&self) -> MutexGuard<'_, HashMap<i32, oneshot::Sender<Frame>>> {
-        self.awaited.lock().unpoisoned()
+        self.awaited.lock()
     }
 
     pub(super) fn begin_change(self: &Arc<Self>, sequence: u64, request: &Header) -> Change {
@@ -296,17 +297,17 @@ impl Connection {
     }
 
     pub(super) fn pending_resets(&self) -> MutexGuard<'_, PendingResets> {
-        self.pending_resets.lock().unpoisoned()
+        self.pending_resets.lock()
     }
 
     /// Unlike [`Self::cursor`], it adds no cursor.
     pub(super) fn pull_state(&self, key: &CursorKey) -> PullState {
-        let cursors = self.cursors.lock().unpoisoned();
+        let cursors = self.cursors.lock();
         cursors.get(key).map(Cursor::pull_state).unwrap_or_default()
     }
 
     pub(super) fn cursor<T>(&self, key: &CursorKey, change: impl FnOnce(&mut Cursor) -> T) -> T {
-        let mut cursors = self.cursors.lock().unpoisoned();
+        let mut cursors = self.cursors.lock();
         if let Some(cursor) = cursors.get_mut(key) {
             return change(cursor);
         }

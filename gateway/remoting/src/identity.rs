@@ -4,14 +4,11 @@
 use std::{
     collections::HashMap,
     hash::{BuildHasher, RandomState},
-    sync::{Mutex, MutexGuard},
     time::Instant,
 };
 
-use proto::{
-    ConsumerGroup, classic::Consumer, clock::millis, hop_rpc::Reader, internal::Unpoisoned,
-    tag_hash,
-};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ConsumerGroup, classic::Consumer, clock::millis, hop_rpc::Reader, tag_hash};
 
 use super::clients::NEXT_HEARTBEAT_TIMEOUT;
 
@@ -42,7 +39,7 @@ impl Identity {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unpoisoned()
+        self.known.lock()
     }
 
     pub(super) fn note_heartbeat(&self, client_id: &str, consumers: &[Consumer]) {
@@ -84,9 +81,6 @@ impl Identity {
     }
 
     fn reader_with(&self, client: u64) -> Reader {
-        let mut reader = Reader::default();
-        reader.client = client;
-        reader.connection = self.connection;
-        reader
+        Reader { client, connection: self.connection, ..Default::default() }
     }
 }

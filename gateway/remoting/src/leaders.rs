@@ -117,8 +117,7 @@ impl Leaders {
             hold: self.0.inner.config.hold,
             can_reroute: false,
         };
-        let mut request = ListGroupOptionsRequest::default();
-        request.group = group.to_string();
+        let request = ListGroupOptionsRequest { group: group.to_string() };
         let listed =
             Box::pin(self.0.inner.forwarder.call::<ListGroupOptions>(&context, request)).await?;
         match listed.error {
@@ -196,9 +195,8 @@ impl Leaders {
             can_reroute: false,
         };
         let forwarder = &self.0.inner.forwarder;
-        let mut request = ReaderRequest::default();
-        request.request = Some(Request { operation: Some(operation) });
-        request.reader = reader;
+        let request =
+            ReaderRequest { request: Some(Request { operation: Some(operation) }), reader };
 
         if bulk {
             Ok(forwarder.call::<Classic<true>>(&context, request).await?)

@@ -13,7 +13,7 @@ use gateway_core::{
     Io,
     capacity::account::{Account, STALL_TIME},
 };
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::remoting::{FRAME_BYTES, Header, InvalidFrame};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},

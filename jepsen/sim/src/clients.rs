@@ -322,8 +322,7 @@ impl Clients {
     }
 
     async fn promote(self) {
-        let mut request = PromoteRequest::default();
-        request.force = true;
+        let request = PromoteRequest { force: true, ..Default::default() };
         let commands = broker::internal::failover_commands();
         match Regions::of(&self.group).promote(request, commands).await {
             Ok(response) => self.note(format_args!("{response:?}")),

@@ -1,9 +1,10 @@
 //! Per-node wall clocks, which can be skewed and set. Simulated time itself advances uniformly.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
-use proto::{Timestamp, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::Timestamp;
 use tokio::runtime::{Handle, Id};
 
 /// The time of a correct clock at the start of a simulation. It leaves room for negative skew.
@@ -18,7 +19,7 @@ pub(crate) const SKEWED_START_MS: std::ops::Range<u64> =
 static CLOCKS: Mutex<Vec<(Id, Clock)>> = Mutex::new(Vec::new());
 
 fn clocks_by_runtime() -> MutexGuard<'static, Vec<(Id, Clock)>> {
-    CLOCKS.lock().unpoisoned()
+    CLOCKS.lock()
 }
 
 /// A wall clock, stored as its reading at the start of the simulation. Clones share it.

@@ -1,11 +1,11 @@
 //! Tracks deliveries and the consumers' responses, and checks their invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
 
 use broker::command::Granted;
 use jepsen::history::Message;
-use proto::{ConsumerGroup, Timestamp, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ConsumerGroup, Timestamp};
 
 use crate::journal::Journal;
 use crate::ledger::Position;
@@ -59,7 +59,7 @@ impl Deliveries {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unpoisoned()
+        self.inner.lock()
     }
 
     /// The number of confirmed acks. A receive that starts now must not deliver those messages.

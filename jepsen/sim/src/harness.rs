@@ -2,11 +2,10 @@
 
 use std::error::Error;
 use std::fmt::Write as _;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use jepsen::exit::{HARNESS, INVALID, UNKNOWN, VALID};
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 
 use crate::args::Args;
 use crate::journal::Journal;
@@ -21,7 +20,7 @@ static PANIC: Mutex<Option<String>> = Mutex::new(None);
 /// Records panics from now on, and injects the requested bug.
 pub(crate) fn prepare(args: &Args) {
     std::panic::set_hook(Box::new(|panic| {
-        let mut first = PANIC.lock().unpoisoned();
+        let mut first = PANIC.lock();
         first.get_or_insert_with(|| panic.to_string().replace('\n', " "));
     }));
     if let Some(bug) = args.bug {
@@ -31,7 +30,7 @@ pub(crate) fn prepare(args: &Args) {
 
 /// The first panic of any task since the last call.
 pub(crate) fn take_panic() -> Option<String> {
-    PANIC.lock().unpoisoned().take()
+    PANIC.lock().take()
 }
 
 /// Prints the result, and returns the exit code.

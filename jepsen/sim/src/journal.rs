@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::hash::{DefaultHasher, Hasher};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Clones write into the same journal.
 #[derive(Debug, Clone, Default)]
@@ -22,7 +22,7 @@ struct Inner {
 
 impl Journal {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     /// Sets the simulated time for the following lines.

@@ -1,9 +1,9 @@
 //! The responses that clients received, and the invariants that they imply.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard};
 
-use proto::{Timestamp, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::Timestamp;
 
 use crate::journal::Journal;
 use crate::messages::{Kind, Serial};
@@ -59,7 +59,7 @@ impl Ledger {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unpoisoned()
+        self.inner.lock()
     }
 
     /// The next message to send, and whether this is its first attempt. With `repeat`, a send with

@@ -1,9 +1,9 @@
 //! The machines of a simulation: those that bootstrapped the group, and those that joined later.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::node::{Node, Origin};
 use crate::platform::host;
@@ -22,7 +22,7 @@ impl Machines {
     }
 
     fn nodes(&self) -> MutexGuard<'_, Vec<Arc<Node>>> {
-        self.nodes.lock().unpoisoned()
+        self.nodes.lock()
     }
 
     /// By ascending id.

@@ -2,15 +2,16 @@
 //! converge to the current state.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use futures::future::{FutureExt as _, pending};
-use gateway::Directory as _;
+use gateway_core::Directory as _;
 use namesrv::grpc::RegistryService;
 use namesrv::internal::StandbyService;
 use namesrv::state::State;
+use parking_lot::{Mutex, MutexGuard};
+use proto::registry::registry_server::RegistryServer;
 use proto::standby_rpc::standby_registry_server::StandbyRegistryServer;
-use proto::{internal::Unpoisoned, registry::registry_server::RegistryServer};
 use raft::Term;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -36,7 +37,7 @@ pub(crate) fn addresses() -> Vec<String> {
 impl NameServers {
     /// The state of each running NameServer.
     fn running(&self) -> MutexGuard<'_, BTreeMap<&'static str, Arc<State>>> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     pub(crate) fn start(&self, sim: &mut Sim<'_>) {

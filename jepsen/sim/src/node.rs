@@ -3,13 +3,14 @@
 use std::fs;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use broker::command::Outcome;
 use broker::kv::Memory;
 use broker::state::SharedState;
 use commitlog::{Loss, SimDisk};
-use proto::{BrokerName, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::BrokerName;
 use raft::{BootId, Change, Group, Refusal};
 
 use crate::clocks::Clock;
@@ -148,7 +149,7 @@ impl Node {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unpoisoned()
+        self.inner.lock()
     }
 
     pub(crate) fn disk(&self) -> SimDisk {

@@ -5,14 +5,14 @@ use std::ffi::OsString;
 use std::fmt::Debug;
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use commitlog::{CommitLog, Disk, Identity, Recovered, SimDisk};
 use futures::future::{BoxFuture, FutureExt as _, pending};
 use futures::{StreamExt as _, stream};
 use hyper_util::rt::TokioIo;
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use raft::connections::{Connection, FrameAcceptor, Identified, Peer};
 use raft::{Platform, Port};
 use tonic::transport::server::Router;
@@ -40,7 +40,7 @@ pub(crate) struct Cuts(Mutex<BTreeSet<(u64, u64)>>);
 
 impl Cuts {
     pub(crate) fn set(&self, from: u64, to: u64, cut: bool) {
-        let mut cuts = self.0.lock().unpoisoned();
+        let mut cuts = self.0.lock();
         if cut {
             cuts.insert((from, to))
         } else {
@@ -50,7 +50,7 @@ impl Cuts {
 
     /// Whether a connection attempt between the two gets no response.
     fn is_blocked(&self, a: u64, b: u64) -> bool {
-        let cuts = self.0.lock().unpoisoned();
+        let cuts = self.0.lock();
         cuts.contains(&(a, b)) || cuts.contains(&(b, a))
     }
 }

@@ -2,14 +2,14 @@
 //!
 //! All clients run on one thread, so each event has a distinct time, comparable across clients.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use jepsen::checker::{check, slice};
 use jepsen::history::{
     Body, Call, Event, Failure, Group, Key, Limits, MinCoverage, Observation, Plan, Process, Queue,
     Record, Response, Workload,
 };
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 use raft::ProposeError;
 
 use crate::journal::Journal;
@@ -38,7 +38,7 @@ impl Recorder {
     }
 
     fn events(&self) -> MutexGuard<'_, Vec<Event>> {
-        self.events.lock().unpoisoned()
+        self.events.lock()
     }
 
     fn record(&self, process: Option<Process>, body: Body) -> Process {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::internal::standby::epoch_of;
+use proto::standby::epoch_of;
 use proto::standby_rpc::Standing;
 use raft::internal::Regions;
 use rand::RngExt as _;

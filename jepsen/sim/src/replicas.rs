@@ -2,11 +2,12 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use broker::state::Digest;
 use commitlog::{Kind, Reader};
-use proto::internal::{Unpoisoned, standby::epoch_of};
+use parking_lot::{Mutex, MutexGuard};
+use proto::standby::epoch_of;
 use raft::internal::Regions;
 use raft::{LogId, LogIndex, Refusal, Term};
 
@@ -86,7 +87,7 @@ impl Replicas {
     }
 
     fn lock(&self) -> MutexGuard<'_, Observations> {
-        self.seen.lock().unpoisoned()
+        self.seen.lock()
     }
 
     /// Checks every running replica.

@@ -10,13 +10,14 @@ pub(crate) mod routed;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
+use parking_lot::Mutex;
+use proto::clock::wall_now;
 use proto::remoting::{Frame, Ticket, properties};
-use proto::{clock::wall_now, internal::Unpoisoned};
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -162,7 +163,7 @@ impl Remoting {
             Call::Ack { group, handle, .. } => self.ack(at, group, *handle).await,
             Call::Prepare { tx, key, .. } => self.prepare(at, *key, *tx).await,
             Call::End { tx, resolution } => {
-                let half = self.state.halves.lock().unpoisoned().get(tx).copied();
+                let half = self.state.halves.lock().get(tx).copied();
                 let (key, ticket) = half.expect("its half message was acknowledged");
                 let request = self.on_queue(END_TRANSACTION, key).with("commitLogOffset", ticket);
                 self.end(at, request.with("msgId", id_of(*tx)), *resolution).await?;
@@ -309,7 +310,7 @@ impl Remoting {
         let response = self.connections.ok(at, request.with_body(body_of(tx))).await?;
         let ticket = response.field("msgId").and_then(Ticket::bits_in);
         let ticket = ticket.ok_or_else(|| malformed("msgId"))?;
-        self.state.halves.lock().unpoisoned().insert(tx, (key, ticket));
+        self.state.halves.lock().insert(tx, (key, ticket));
         Ok(Response::Prepare {})
     }
 

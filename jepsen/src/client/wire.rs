@@ -1,11 +1,12 @@
 //! Performs a history's operations over the official gRPC protocol.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
+use proto::admin;
 use proto::v2;
-use proto::{admin, internal::Unpoisoned};
 
 use super::administration::{add, check_error, extend, list, parked, read, remove, timed, write};
 use super::membership::Members;
@@ -75,7 +76,7 @@ impl SharedState {
     }
 
     fn tokens(&self) -> MutexGuard<'_, Tokens> {
-        self.tokens.lock().unpoisoned()
+        self.tokens.lock()
     }
 
     fn queue(&self, key: Key) -> &Queue {

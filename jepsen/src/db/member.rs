@@ -4,11 +4,10 @@ use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::arguments::METRICS_PORT;
 use super::disk::Disk;
@@ -73,7 +72,7 @@ impl Member {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unpoisoned()
+        self.state.lock()
     }
 
     /// The node id.

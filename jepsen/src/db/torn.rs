@@ -37,12 +37,11 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use fuser::{Config, MountOption, Session};
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::server::Server;
@@ -95,7 +94,7 @@ impl Torn {
     }
 
     fn process(&self) -> MutexGuard<'_, Option<ServerProcess>> {
-        self.process.lock().unpoisoned()
+        self.process.lock()
     }
 
     /// Mounts the disk, as when power returns.

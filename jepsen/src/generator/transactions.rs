@@ -1,9 +1,9 @@
 //! Generates transactional bank transfers, and responses to checks of timed-out transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -56,7 +56,7 @@ fn opposite(resolution: Resolution) -> Resolution {
 }
 
 fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
-    ledger.lock().unpoisoned()
+    ledger.lock()
 }
 
 /// A producer of transactions.

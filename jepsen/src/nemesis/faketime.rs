@@ -3,11 +3,10 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result};
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 
 use super::Indices;
 use crate::db::Cluster;
@@ -90,7 +89,7 @@ impl ClockFiles {
     /// Notes that these nodes' clocks are skewed, and counts those that have loaded the library.
     /// The dynamic loader ignores a library that it cannot find.
     pub(super) fn begin(&self, cluster: &Cluster, indices: &Indices) {
-        self.unseen.lock().unpoisoned().extend(indices);
+        self.unseen.lock().extend(indices);
         self.count(cluster, indices);
     }
 
@@ -100,7 +99,7 @@ impl ClockFiles {
             let maps = cluster.nodes[index].pid().map(|pid| format!("/proc/{pid}/maps"));
             maps.and_then(|maps| fs::read_to_string(maps).ok()).is_some_and(|m| m.contains(NAME))
         };
-        let mut unseen = self.unseen.lock().unpoisoned();
+        let mut unseen = self.unseen.lock();
         for index in indices {
             if unseen.contains(index) && has_library(*index) {
                 unseen.remove(index);

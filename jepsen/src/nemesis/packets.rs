@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use proto::internal::Unpoisoned;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::net::TcpStream;
@@ -51,7 +50,7 @@ pub(super) async fn hold(
             let machine = with.cluster.machine(index);
             let before = out_of_order_packets(&with, index)?;
             let hold = Hold::begin(switch, machine, late)?;
-            let mut held = with.holds.0.lock().unpoisoned();
+            let mut held = with.holds.0.lock();
             held.entry(fault).or_default().push(ActiveDelay { hold, index, before });
         }
         Ok::<_, anyhow::Error>(())
@@ -74,7 +73,7 @@ pub(super) async fn hold(
 pub(super) async fn heal(tools: &Arc<Tools>, fault: u64) -> Result<()> {
     let tools = Arc::clone(tools);
     tokio::task::spawn_blocking(move || {
-        let held = tools.holds.0.lock().unpoisoned().remove(&fault);
+        let held = tools.holds.0.lock().remove(&fault);
         for ActiveDelay { hold, index, before } in held.into_iter().flatten() {
             hold.end()?;
             let more = out_of_order_packets(&tools, index)?.saturating_sub(before);

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::Result;
-use proto::internal::Unpoisoned;
 
 use super::{Class, ClockFiles, EffectCounters, Indices, Tools};
 use crate::db::{Member, Memory};
@@ -14,7 +13,7 @@ impl EffectCounters {
     /// Adds to the effect counter of a class.
     pub(super) fn add(&self, class: Class, count: u64) {
         if let Some(name) = class.proof() {
-            *self.0.lock().unpoisoned().entry(name).or_default() += count;
+            *self.0.lock().entry(name).or_default() += count;
         }
     }
 }
@@ -56,7 +55,7 @@ impl Class {
 
 /// All effect counters of a run.
 pub fn proofs(tools: &Tools) -> Result<BTreeMap<String, u64>> {
-    let mut counts = tools.proofs.0.lock().unpoisoned().clone();
+    let mut counts = tools.proofs.0.lock().clone();
     counts.extend(tools.rules.dropped()?);
     let mut add = |class: Class, count: u64| {
         if let Some(name) = class.proof().filter(|_| 0 < count) {

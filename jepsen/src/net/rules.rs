@@ -6,10 +6,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::Ipv4Addr;
-use std::sync::Mutex;
 
 use anyhow::{Context, Result};
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 
 use super::tool::{output, run_input};
 
@@ -58,7 +57,7 @@ impl Rules {
 
     /// Atomically replaces the rules of one fault. Dropped packets are counted under `counter`.
     pub fn set(&self, fault: u64, counter: &str, cuts: Vec<Cut>) -> Result<()> {
-        let mut all = self.cuts.lock().unpoisoned();
+        let mut all = self.cuts.lock();
         if cuts.is_empty() {
             all.remove(&fault);
         } else {
@@ -94,7 +93,7 @@ impl Rules {
 
     /// Removes all rules.
     pub fn clear(&self) -> Result<()> {
-        self.cuts.lock().unpoisoned().clear();
+        self.cuts.lock().clear();
         run_input("nft", "-f -", "flush chain bridge cuts dropped\n").map(drop)
     }
 }

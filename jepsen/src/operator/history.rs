@@ -3,11 +3,10 @@
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 
 use super::ledger::Entry;
@@ -210,7 +209,7 @@ impl History {
     }
 
     pub(super) fn lines(&self) -> MutexGuard<'_, Vec<Line>> {
-        self.lines.lock().unpoisoned()
+        self.lines.lock()
     }
 
     pub(super) fn write(&self, path: &Path) -> Result<()> {

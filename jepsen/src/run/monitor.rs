@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::db::status::{Role, Status};
 use crate::db::{Cluster, Member};
@@ -114,7 +113,7 @@ impl Monitor {
     /// Notes that a node's disk became full, or has space again.
     pub fn disk_is_full(&self, node: &str, full: bool) {
         let now = Instant::now();
-        let mut disks = self.full.lock().unpoisoned();
+        let mut disks = self.full.lock();
         let new = || FullDisk { since: now, until: None, failed_writes: 0 };
         let disk = disks.entry(node.to_owned()).or_insert_with(new);
         if full {
@@ -126,7 +125,7 @@ impl Monitor {
     }
 
     fn is_documented(&self, member: &Member, ran: Duration) -> bool {
-        let mut disks = self.full.lock().unpoisoned();
+        let mut disks = self.full.lock();
         let disk = disks.get_mut(&member.name);
         // A node that discards its corrupt state starts again in the same process.
         let is_starting =
@@ -147,7 +146,7 @@ impl Monitor {
     }
 
     fn lock_leader(&self) -> MutexGuard<'_, Option<(usize, u64)>> {
-        self.leader.lock().unpoisoned()
+        self.leader.lock()
     }
 
     /// Whether a majority waits for a state that no node has, so the cluster cannot recover.

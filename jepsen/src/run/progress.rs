@@ -1,9 +1,8 @@
 //! Client progress, used to detect that everything has been read.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::history::{Call, Key, Outcome, Response};
 
@@ -30,7 +29,7 @@ fn adds_messages(call: &Call) -> bool {
 
 impl Progress {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unpoisoned()
+        self.state.lock()
     }
 
     pub(super) fn on_invoke(&self, call: &Call) {

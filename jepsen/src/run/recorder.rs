@@ -3,13 +3,12 @@
 use std::fs::File;
 use std::io::BufWriter;
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 
 use crate::history::{Body, Observation, Process, Writer};
 
@@ -48,7 +47,7 @@ impl Recorder {
     /// Records an event and returns its timestamp. Does nothing after [`Recorder::finish`].
     pub fn record(&self, process: Process, body: Body) -> u64 {
         // The timestamp is taken under the lock, so lines are in timestamp order.
-        let sender = self.sender.lock().unpoisoned();
+        let sender = self.sender.lock();
         let now = self.now();
         if let Some(sender) = &*sender {
             // If the writer has exited, `finish` reports its error.
@@ -63,8 +62,8 @@ impl Recorder {
 
     /// Closes the history. Fails if it could not be written.
     pub fn finish(&self) -> Result<()> {
-        drop(self.sender.lock().unpoisoned().take());
-        let writing = self.writing.lock().unpoisoned().take();
+        drop(self.sender.lock().take());
+        let writing = self.writing.lock().take();
         let writing = writing.context("the history is already closed")?;
         writing.join().map_err(|_| anyhow!("the history writer panicked"))?
     }

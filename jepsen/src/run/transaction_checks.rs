@@ -1,8 +1,8 @@
 //! Producers that respond to transaction checks from the ledger.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::sync::mpsc::Receiver;
 
@@ -26,7 +26,7 @@ pub(super) async fn respond_to_checks(
     let mut at = 0;
     while let Some(check) = next(&checks).await {
         let tx = check.tx;
-        let resolution = ledger.lock().unpoisoned().answer(tx);
+        let resolution = ledger.lock().answer(tx);
         let (node, rpc) = &points[at % points.len()];
         let client = Process::Client(process);
         let call = Call::Check { tx };

@@ -1,8 +1,9 @@
 //! The queues, consumer groups and clients of each workload.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use proto::v2::MessageType;
 
 use super::Protocol;

@@ -3,11 +3,10 @@
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::path::Path;
-use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 
 use super::place::Place;
 use super::simulated;
@@ -58,24 +57,24 @@ pub fn run(
     let report = Mutex::new(Report::default());
     let work = || -> Result<()> {
         loop {
-            let Some(job) = jobs.lock().unpoisoned().pop_front() else {
+            let Some(job) = jobs.lock().pop_front() else {
                 return Ok(());
             };
             match job {
                 Job::Case(case) => {
                     let outcome = run_case(config, case)?;
                     println!("{}", outcome.line());
-                    report.lock().unpoisoned().outcomes.push(outcome);
+                    report.lock().outcomes.push(outcome);
                 }
                 Job::Control(setup) => {
                     let tried = run_once(config, &setup, None, first_seed(config))?;
                     println!("{} without a bug: {}", setup.name(), tried.verdict());
-                    report.lock().unpoisoned().controls.push((setup, tried));
+                    report.lock().controls.push((setup, tried));
                 }
                 Job::Simulated(bug) => {
                     let found = simulated::find(config, bug)?;
                     println!("{}", found.line());
-                    report.lock().unpoisoned().simulated.push(found);
+                    report.lock().simulated.push(found);
                 }
             }
         }
@@ -84,7 +83,7 @@ pub fn run(
         let workers: Vec<_> = (0..config.jobs.max(1)).map(|_| scope.spawn(work)).collect();
         workers.into_iter().try_for_each(|worker| worker.join().expect("no worker panics"))
     })?;
-    Ok(report.into_inner().unpoisoned())
+    Ok(report.into_inner())
 }
 
 fn first_seed(config: &Place) -> u64 {

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Parser;
-use gateway::layers::path_flag;
+use gateway_core::layers::path_flag;
 
 /// A NameServer: tracks broker leaders and topic routes, and is an access point for every client.
 /// It is stateless: any number may run, and any of them may fail.
 #[derive(Debug, Clone, Default, Parser)]
 #[command(name = "namesrv", about, max_term_width = 100)]
-#[command(version = proto::internal::build_info::version_text())]
+#[command(version = proto::build_info::version_text())]
 pub struct Args {
     /// Address to listen on for brokers and clients, plaintext and TLS on one port. Repeat it for
     /// several networks, in the same order as on the brokers.

@@ -1,6 +1,6 @@
 //! Loads the settings from all layers and validates them.
 
-use gateway::{
+use gateway_core::{
     internal::memory,
     layers::{Assignment, LayerError, Properties, assignments},
     server_config::ServerConfig,
@@ -157,7 +157,7 @@ mod tests {
         let arguments = ["-c", file.path().to_str().expect("a path")];
         assert!(error(&arguments, &[]).contains("tls.ca_file"));
         let config = load(&arguments, &[("RAFTMQ_TLS__CA_FILE", "ca")]).expect("valid");
-        assert_eq!(config.tls.mode, gateway::transport::TlsMode::Required);
+        assert_eq!(config.tls.mode, gateway_core::transport::TlsMode::Required);
         assert_eq!((config.tls.certificates, config.tls.key), ("c".into(), "k".into()));
     }
 

@@ -8,7 +8,7 @@ mod args;
 mod load;
 pub(crate) mod settings;
 
-use gateway::{
+use gateway_core::{
     RouteMode, SecurityConfig, auth::InvalidSetting, layers::LayerError, otlp, server_config,
 };
 use proto::address::{split_address, split_list};
@@ -107,7 +107,7 @@ impl Settings {
     }
 
     /// The parsed `route.mode`.
-    pub(crate) fn route_mode(&self) -> Result<RouteMode, gateway::UnknownRouteMode> {
+    pub(crate) fn route_mode(&self) -> Result<RouteMode, gateway_core::UnknownRouteMode> {
         self.route.mode.parse()
     }
 

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use gateway::{
+use gateway_core::{
     RouteMode,
     auth::{AuthConfig, keys as security},
     remoting::RemotingConfig,
@@ -11,7 +11,7 @@ use gateway::{
 };
 use proto::units::parse_size;
 
-gateway::declare_settings! {
+gateway_core::declare_settings! {
     /// All settings of a NameServer.
     pub struct Settings {
         listen: String = "127.0.0.1:9876".into(),
@@ -36,7 +36,7 @@ gateway::declare_settings! {
         mode: TlsMode = TlsMode::default(), security::TLS_MODE.doc;
     }
     limits: Limits {
-        clients: usize = gateway::CLIENTS_MAX,
+        clients: usize = gateway_core::CLIENTS_MAX,
             "Clients that can be registered with this access point.";
         connections: usize = "10000" => connections,
             "Connections of clients and brokers; at the limit, those that have begun no request are closed.";

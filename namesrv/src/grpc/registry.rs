@@ -3,7 +3,7 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, stream};
-use gateway::{Caller, Directory, transport::Transport};
+use gateway_core::{Caller, Directory, transport::Transport};
 use proto::registry::{
     RegisterRequest, RegisterResponse, SnapshotRequest, SnapshotResponse, UnregisterRequest,
     UnregisterResponse, registry_server,
@@ -45,12 +45,11 @@ impl RegistryService {
     pub(super) fn record(
         &self,
         metadata: &MetadataMap,
-        report: &RegisterRequest,
+        mut report: RegisterRequest,
         standby: Option<StandbyReport>,
     ) -> Response<RegisterResponse> {
-        let base = metadata.get(header::TOPICS_BASE);
-        let base = base.and_then(|value| value.to_str().ok()?.parse().ok());
-        let response = self.state.register_since(report, base, standby);
+        proto::legacy::registration::complete(&mut report, metadata);
+        let response = self.state.register_since(&report, report.topics_base, standby);
         self.metrics.count_report(response.refused.is_empty());
         let broker_name = &report.broker_name;
         let node_id = report.node_id;
@@ -78,7 +77,8 @@ impl registry_server::Registry for RegistryService {
         &self,
         request: Request<RegisterRequest>,
     ) -> Result<Response<RegisterResponse>, Status> {
-        Ok(self.record(request.metadata(), request.get_ref(), None))
+        let (metadata, _, report) = request.into_parts();
+        Ok(self.record(&metadata, report, None))
     }
 
     async fn unregister(

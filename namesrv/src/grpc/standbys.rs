@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use gateway::Caller;
+use gateway_core::Caller;
 use proto::registry::RegisterResponse;
 use proto::standby_rpc::standby_registry_server::StandbyRegistry;
 use proto::standby_rpc::{
@@ -30,14 +30,14 @@ impl StandbyRegistry for StandbyService {
             has_caught_up: message.has_caught_up,
             down: message.down_node_ids,
         };
-        Ok(self.0.record(&metadata, &message.report.unwrap_or_default(), Some(standby)))
+        Ok(self.0.record(&metadata, message.report.unwrap_or_default(), Some(standby)))
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
-        let mut response = ListResponse::default();
-        response.standbys = self.0.state.standbys(Caller::of(&request).listener);
-        response.missing_groups = self.0.state.missing_groups();
-        Ok(Response::new(response))
+        Ok(Response::new(ListResponse {
+            standbys: self.0.state.standbys(Caller::of(&request).listener),
+            missing_groups: self.0.state.missing_groups(),
+        }))
     }
 
     async fn report_standbys(

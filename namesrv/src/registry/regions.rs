@@ -12,8 +12,8 @@ use std::{
 
 use proto::{
     BrokerName,
-    internal::standby::epoch_of,
     registry::{GroupRoute, Member, RegisterRequest, Role},
+    standby::epoch_of,
     standby_rpc::{MissingGroup, ReportStandbysRequest},
 };
 
@@ -154,9 +154,10 @@ impl Registry {
 
             let listed_cluster = self.listed.get(name).map(|listed| &listed.cluster);
             let cluster = group.map(|group| &group.cluster).or(listed_cluster);
-            let mut entry = MissingGroup::default();
-            entry.cluster = cluster.cloned().unwrap_or_default();
-            entry.broker_name = name.to_string();
+            let entry = MissingGroup {
+                cluster: cluster.cloned().unwrap_or_default(),
+                broker_name: name.to_string(),
+            };
             missing.push(entry);
         }
         missing

@@ -1,11 +1,9 @@
-//! Legacy encodings: data that the releases put into fields and headers that do not declare it,
-//! because their messages can gain no field. Nodes of those releases still send and expect them.
+//! The wire forms of 0.1.5, which put some data into spare bits and metadata.
 //!
-//! Do not add to them. New wire data gets a declared field in an extensible message, or a new RPC.
+//! Each value has a declared field. A sender writes both forms and a receiver reads either, so that
+//! a cluster upgrades node by node. A form goes when 0.1.5 is no longer a supported peer.
 
-pub(crate) mod carried_commit;
-pub(crate) mod delivery_report;
+mod delivery_report;
 pub mod raft_metadata;
-pub(crate) mod refusal;
-pub mod scope;
-pub(crate) mod search;
+pub mod refusal;
+pub mod registration;

@@ -1,13 +1,15 @@
 //! Lite topics: light, ordered topics under a parent topic.
 
-pub(crate) mod attributes;
-pub(crate) mod wildcard;
+mod attributes;
+mod wildcard;
 
 use std::{borrow::Borrow, fmt, str::FromStr, sync::Arc};
 
 pub use attributes::{
-    AttributeMap, GroupAttributes, InvalidAttribute, MAX_CLIENT_QUOTA, TopicAttributes, edit,
+    AttributeMap, BIND_TOPIC, GroupAttributes, InvalidAttribute, MAX_CLIENT_QUOTA, TopicAttributes,
+    edit,
 };
+pub use wildcard::{AllGroupAttributes, WILDCARD};
 
 use crate::{QueueId, message, text::InvalidText};
 

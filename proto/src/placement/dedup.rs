@@ -11,7 +11,7 @@ use crate::{
     encoded_message::borrowed::BorrowedMessage,
     message, queues,
     remoting::send::generated_id,
-    spec::group::InvalidSpec,
+    spec::InvalidSpec,
     tag_hash,
 };
 
@@ -158,7 +158,6 @@ impl Identity<'_> {
     }
 }
 
-#[doc(hidden)]
 impl Deduplication {
     /// A rule that this release does not know identifies no message.
     pub fn rule(&self) -> Option<DedupRule<'_>> {
@@ -166,7 +165,6 @@ impl Deduplication {
     }
 }
 
-#[doc(hidden)]
 impl TopicKeys {
     /// Whether classic sends go to several broker groups by their keys, so that they have no order.
     pub fn spreads_sends(&self) -> bool {
@@ -175,7 +173,6 @@ impl TopicKeys {
     }
 }
 
-#[doc(hidden)]
 impl TopicSpec {
     /// Whether the change names a setting of deduplication.
     pub fn names_deduplication(&self) -> bool {

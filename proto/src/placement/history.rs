@@ -23,7 +23,6 @@ pub enum Arrival {
     Topic(u64),
 }
 
-#[doc(hidden)]
 impl Epoch {
     /// The offset of the first message that a queue took under this placement.
     pub fn first_offset(&self, queue: QueueId) -> QueueOffset {
@@ -42,7 +41,6 @@ impl Epoch {
     }
 }
 
-#[doc(hidden)]
 impl PlacementHistory {
     /// A history that begins with this placement.
     pub fn starting_with(placement: KeyPlacement, broker: &str) -> Self {
@@ -187,7 +185,6 @@ impl PlacementHistory {
     }
 }
 
-#[doc(hidden)]
 impl HandoverBacklog {
     /// Whether it may have an unfinished message of this message group.
     pub fn may_have(&self, message_group: u64) -> bool {

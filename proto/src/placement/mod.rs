@@ -7,11 +7,18 @@
 //! (`history`). Decision 45 explains how that keeps order and deduplication.
 
 pub(crate) mod dedup;
-pub(crate) mod digests;
+mod digests;
 #[cfg(test)]
 mod digests_test;
-pub(crate) mod history;
+mod history;
 mod ranges;
-pub(crate) mod table;
+mod table;
 #[cfg(test)]
 mod tests;
+
+pub use self::{
+    dedup::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, EXACT_KEYS_LEVEL, Identity},
+    digests::Digests,
+    history::{Arrival, MAX_EPOCHS},
+    table::{LEVEL, MAX_QUEUES, writable},
+};

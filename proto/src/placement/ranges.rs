@@ -16,7 +16,6 @@ fn mix(hash: u64) -> u64 {
     hash ^ (hash >> 31)
 }
 
-#[doc(hidden)]
 impl KeyRanges {
     /// Gives each key to owner 1 plus its remainder.
     pub(super) fn by_remainder(modulus: u32) -> Self {

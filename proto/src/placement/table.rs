@@ -26,7 +26,6 @@ fn count(queues: &[Placement]) -> Option<u32> {
     sum.filter(|count| (1..=MAX_QUEUES).contains(count))
 }
 
-#[doc(hidden)]
 impl KeyPlacement {
     /// The placement that a topic starts with. `None` for no queues, or over [`MAX_QUEUES`].
     pub fn initial(queues: Vec<Placement>) -> Option<Self> {

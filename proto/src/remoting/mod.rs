@@ -1,6 +1,5 @@
 //! RocketMQ's classic remoting protocol. See `docs/remoting.md`.
 
-#[doc(hidden)]
 pub mod client;
 mod codec;
 pub mod delay;
@@ -13,7 +12,6 @@ pub mod properties;
 mod property_map;
 pub mod recall;
 pub mod record;
-#[doc(hidden)]
 pub mod routes;
 pub mod send;
 pub mod signature;
@@ -21,11 +19,9 @@ pub mod signature;
 mod tests;
 mod ticket;
 mod version;
-pub(crate) mod wide_ticket;
+mod wide_ticket;
 
 use std::time::Duration;
-
-pub use crate::legacy::search::Search;
 
 pub use self::{
     frame::{Fields, Frame, InvalidFrame, Serialization},
@@ -34,6 +30,7 @@ pub use self::{
     property_map::PropertyMap,
     ticket::{EntryTicket, Ticket},
     version::version_name,
+    wide_ticket::{WideTicket, topic_id_in},
 };
 use crate::{ClientId, ConsumerGroup, InvalidName, Topic, admin::GroupOptions};
 
@@ -85,7 +82,6 @@ pub fn retrying_group(topic: &Topic) -> Option<ConsumerGroup> {
 }
 
 /// Whether the members of a consumer group that leave rebalancing to the broker pop a topic.
-#[doc(hidden)]
 pub fn is_pop_mode(options: Option<&GroupOptions>, topic: &Topic, by_default: bool) -> bool {
     let is_in = |topics: &[String]| topics.iter().any(|name| name == topic.as_str());
     options.map_or(by_default, |options| {

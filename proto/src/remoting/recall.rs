@@ -6,7 +6,6 @@ use base64::{Engine, engine::general_purpose::URL_SAFE};
 use crate::{RecallHandle, recall_handle::parse_classic};
 
 /// In place of a timer's number, between nodes: the timers with the handle's message id.
-#[doc(hidden)]
 pub const BY_MESSAGE_ID: u64 = u64::MAX;
 
 /// The handle that clients of both protocols can use.

@@ -80,13 +80,11 @@ pub fn write(
 
 /// Splits the first record off `input`, and returns its queue offset and its properties; `None` if
 /// it is truncated.
-#[doc(hidden)]
 pub fn split_properties<'a>(input: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
     split(input).map(|parts| (parts.offset, parts.properties))
 }
 
 /// The parts of a record that tools read.
-#[doc(hidden)]
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Parts<'a> {
@@ -97,7 +95,6 @@ pub struct Parts<'a> {
 }
 
 /// Splits the first record off `input`; `None` if it is truncated.
-#[doc(hidden)]
 pub fn split<'a>(input: &mut &'a [u8]) -> Option<Parts<'a>> {
     let size = input.get(..4)?.get_u32() as usize;
     let record = input.split_off(..size)?;

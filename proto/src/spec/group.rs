@@ -9,7 +9,7 @@ use crate::{
         Attributes, GroupConfig, GroupOptions, GroupSpec, LimitedKind, RetryBackoff, SpecParts,
         SwitchGroup,
     },
-    lite::{InvalidAttribute, wildcard::AllGroupAttributes},
+    lite::{AllGroupAttributes, InvalidAttribute},
 };
 
 /// RocketMQ's 16 retries.

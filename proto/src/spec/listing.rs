@@ -94,7 +94,6 @@ impl From<SpecListing> for Catalog {
 
 impl SpecParts {
     /// Whether there is nothing to store.
-    #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.route.is_none()
             && self.retention.is_none()

@@ -12,12 +12,21 @@
 //! A change gives the parts that it names one new version. Between broker groups, the higher version
 //! of each part wins.
 
-pub(crate) mod changes;
-pub(crate) mod differences;
-pub(crate) mod group;
+mod changes;
+mod differences;
+mod group;
 mod hosts;
-pub(crate) mod listing;
+mod listing;
 #[cfg(test)]
 mod tests;
-pub(crate) mod topic;
-pub(crate) mod values;
+mod topic;
+mod values;
+
+pub use self::{
+    changes::{group_change, table_change},
+    differences::{differences, group_settings, topic_settings},
+    group::{DEFAULT_ATTEMPTS, DEFAULT_BACKOFF_MS, InvalidSpec, POP, PULL, StoredGroup},
+    listing::{CATCH_UP_LEVEL, Catalog, LEVEL},
+    topic::{StoredTopic, attribute_changes, changed_attributes, explicit, validate_topic},
+    values::{FOREVER, format_duration, permission_word, type_names},
+};

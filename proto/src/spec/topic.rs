@@ -10,8 +10,7 @@ use crate::{
         TopicOptions, TopicSpec,
     },
     lite::{AttributeMap, InvalidAttribute, TopicAttributes},
-    placement::dedup,
-    queues, trace,
+    placement, queues, trace,
     v2::{MessageType, Permission},
 };
 
@@ -150,7 +149,7 @@ pub fn validate_topic(change: &TopicSpec) -> Result<Topic, InvalidSpec> {
         return Err(InvalidSpec::new("accepts", "holds an unknown message type"));
     }
     TopicAttributes::parse(&changed_attributes(&AttributeMap::new(), &change.attributes))?;
-    dedup::validate(&topic, change)?;
+    placement::dedup::validate(&topic, change)?;
     for host in &change.hosts {
         let is_known =
             |number| Permission::try_from(number).is_ok_and(|permission| permission as i32 > 0);

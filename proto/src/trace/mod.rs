@@ -11,13 +11,25 @@
 //! | `summary` | the parts of a message that these lines name |
 //! | `timeline` | the merge of the events that the broker groups have found |
 
-pub(crate) mod records;
-pub(crate) mod rocketmq;
-pub(crate) mod summary;
+mod records;
+mod rocketmq;
+mod summary;
 #[cfg(test)]
 mod tests;
-pub(crate) mod timeline;
+mod timeline;
 
+pub use self::{
+    records::{
+        gap_key, has_records, id_key, index_keys, message_key, offset_keys, push_record,
+        read_records,
+    },
+    rocketmq::{is_consume_step, push_rocketmq_line, read_client_events},
+    summary::Summary,
+    timeline::{
+        Passage, consumer_of, gap_event, has_history, has_several_messages, is_failure, merge,
+        passage, position,
+    },
+};
 use crate::{
     Topic,
     admin::{TopicOptions, TopicSpec},

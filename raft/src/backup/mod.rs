@@ -13,7 +13,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use commitlog::position::{LogId, LogIndex};
 use commitlog::{Extent, GroupId};
-use proto::internal::TokenBucket;
+use proto::TokenBucket;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant as Tick, sleep_until};
 

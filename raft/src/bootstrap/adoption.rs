@@ -1,9 +1,10 @@
 //! Adopting a group id, by creating the group, by invitation or by joining.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use proto::{internal::Unpoisoned, raft_rpc as rpc};
+use parking_lot::Mutex;
+use proto::raft_rpc as rpc;
 use tokio::sync::watch;
 
 use super::decision::DataState;
@@ -34,13 +35,13 @@ impl Adoption {
 
     /// Stores `group` as this node's group, unless it already has one. Durable on return.
     pub(crate) fn adopt(&self, group: GroupId) -> Result<(), Error> {
-        let _deciding = self.deciding.lock().unpoisoned();
+        let _deciding = self.deciding.lock();
         self.store(group, false)
     }
 
     /// Like [`Adoption::adopt`], for an existing group that this node joins.
     pub(crate) fn join(&self, group: GroupId) -> Result<(), Error> {
-        let _deciding = self.deciding.lock().unpoisoned();
+        let _deciding = self.deciding.lock();
         self.store(group, true)
     }
 
@@ -65,7 +66,7 @@ impl Adoption {
         from: Option<&rpc::Introduction>,
         group: GroupId,
     ) -> bool {
-        let _deciding = self.deciding.lock().unpoisoned();
+        let _deciding = self.deciding.lock();
         match self.local.data_state() {
             DataState::Adopted(ours) | DataState::Formed(ours) => return ours == group,
             DataState::Empty => {}

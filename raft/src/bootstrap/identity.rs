@@ -19,7 +19,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use proto::internal::replace_file;
+use proto::replace_file;
 
 use crate::{Config, Error, GroupId, NodeId, Refusal};
 

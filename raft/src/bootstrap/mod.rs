@@ -12,10 +12,11 @@ pub(crate) mod restore_time;
 pub(crate) mod restored;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::Mutex;
+use proto::ErrorChain;
 use proto::raft_rpc as rpc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -55,11 +56,11 @@ pub(crate) struct WaitingFor(Mutex<Vec<NodeId>>);
 
 impl WaitingFor {
     pub(crate) fn get(&self) -> Vec<NodeId> {
-        self.0.lock().unpoisoned().clone()
+        self.0.lock().clone()
     }
 
     fn set(&self, nodes: Vec<NodeId>) {
-        *self.0.lock().unpoisoned() = nodes;
+        *self.0.lock() = nodes;
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use proto::Timestamp;
-use proto::internal::replace_file;
+use proto::replace_file;
 
 /// Holds the time as text, in ms since 1970.
 const FILE: &str = "restored";

@@ -7,9 +7,9 @@ pub(crate) mod monitor;
 pub(crate) mod quorum;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use proto::Timestamp;
 use proto::clock::{millis, wall_now};
 use tokio::sync::watch;
@@ -82,7 +82,7 @@ impl LogClock {
 
     /// Updates group time from the voters' clocks. `last` is the last stamp in the log.
     pub(crate) fn update(&self, readings: &Readings, last: Timestamp) {
-        let mut anchor = self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut anchor = self.anchor.lock();
         self.group.send_modify(|group| {
             if group.is_none() {
                 // So far only this node's clock was read.
@@ -101,13 +101,13 @@ impl LogClock {
     /// The current log time. `last` is a stamp from the log, ideally the latest. If this node is
     /// the leader and knows the last stamp, the next entry's stamp is at least this time.
     pub fn now(&self, last: Timestamp) -> Timestamp {
-        let mut anchor = self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut anchor = self.anchor.lock();
         anchor.advance(self.wall(), last, Instant::now())
     }
 
     /// The stamp for an entry of this term that follows one stamped `last`.
     pub(crate) fn stamp(&self, term: u64, last: Timestamp) -> Timestamp {
-        let mut anchor = self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut anchor = self.anchor.lock();
         anchor.begin(term, last, Instant::now());
         anchor.advance(self.wall(), last, Instant::now())
     }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
+use proto::ErrorChain;
 use proto::Timestamp;
 use proto::clock::{millis, wall_now};
-use proto::internal::ErrorChain;
 use tokio::time::{sleep, timeout};
 
 use super::LogClock;

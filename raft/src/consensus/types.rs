@@ -5,7 +5,6 @@
 
 use std::any::Any;
 use std::fmt;
-use std::sync::Mutex;
 
 use bytes::Bytes;
 use commitlog::position::{LogId, LogIndex, LogOffset, Term};
@@ -13,7 +12,7 @@ use openraft::alias::{LogIdOf, VoteOf};
 use openraft::entry::{RaftEntry, RaftPayload};
 use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 use openraft::{OptionalSend, RaftTypeConfig};
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 
 use crate::membership::{self, Membership, Node};
 
@@ -205,7 +204,7 @@ impl Reply {
     }
 
     pub(crate) fn into_outcomes(self) -> Vec<AnyOutcome> {
-        self.0.into_inner().unpoisoned()
+        self.0.into_inner()
     }
 }
 

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 

@@ -11,13 +11,14 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use proto::{internal::Unpoisoned, raft_rpc as rpc};
+use parking_lot::Mutex;
+use proto::raft_rpc as rpc;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -95,11 +96,11 @@ impl FailureDetector {
 
     /// Records that this node has granted its vote to another node.
     pub(crate) fn record_vote(&self, now: Instant) {
-        *self.voted_at.lock().unpoisoned() = Some(now);
+        *self.voted_at.lock() = Some(now);
     }
 
     fn has_just_voted(&self) -> bool {
-        let voted_at = *self.voted_at.lock().unpoisoned();
+        let voted_at = *self.voted_at.lock();
         voted_at.is_some_and(|at| at.elapsed() < ELECTION_BACKOFF + self.network_delay())
     }
 
@@ -128,14 +129,14 @@ impl FailureDetector {
         };
         self.presence.mark_alive(from, boot_id);
         let leader = Leader { term: vote.term, node: from, boot_id: Some(boot_id) };
-        let mut contact = self.contact.lock().unpoisoned();
+        let mut contact = self.contact.lock();
         if contact.is_none_or(|last| last.leader.term <= leader.term) {
             *contact = Some(Contact { leader, at: Instant::now(), timed_out: false });
         }
     }
 
     fn contact_with(&self, term: u64, node: NodeId) -> Option<Contact> {
-        let contact = *self.contact.lock().unpoisoned();
+        let contact = *self.contact.lock();
         contact.filter(|contact| (contact.leader.term, contact.leader.node) == (term, node))
     }
 
@@ -147,7 +148,7 @@ impl FailureDetector {
 
     /// Records the outcome of a ping, unless a message has arrived after `heard_at`.
     pub(super) fn record_ping(&self, heard_at: Instant, responded: bool) {
-        let mut contact = self.contact.lock().unpoisoned();
+        let mut contact = self.contact.lock();
         let Some(contact) = contact.as_mut().filter(|contact| contact.at == heard_at) else {
             return;
         };

@@ -11,7 +11,7 @@ use std::time::Duration;
 use commitlog::position::LogIndex;
 use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::transfer::LeaderTransfer;

@@ -13,7 +13,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 

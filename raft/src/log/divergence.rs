@@ -5,11 +5,12 @@
 //! them follow that leader.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::sync::OnceLock;
 
 use commitlog::EntryInfo;
 use commitlog::position::{LogId, LogIndex};
-use proto::{internal::Unpoisoned, raft_rpc as rpc};
+use parking_lot::{Mutex, MutexGuard};
+use proto::raft_rpc as rpc;
 use tonic::Status;
 
 use super::view::LogView;
@@ -25,7 +26,7 @@ pub(crate) struct Divergence {
 
 impl Divergence {
     fn lock(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.peers.lock().unpoisoned()
+        self.peers.lock()
     }
 
     pub(crate) fn peers(&self) -> Vec<NodeId> {

@@ -17,7 +17,7 @@ use openraft::alias::LeaderIdOf;
 use openraft::errors::LeaderChanged;
 use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult, RaftLogReader};
 use openraft::{OptionalSend, RaftTypeConfig};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 
 use super::view::LogView;
 use crate::blocking::run_blocking;

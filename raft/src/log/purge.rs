@@ -14,7 +14,7 @@ use commitlog::position::{LogId, LogOffset};
 use commitlog::{Bug, CommitLog, Removable};
 use futures::FutureExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 

@@ -8,9 +8,9 @@ use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard};
 
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::ErrorChain;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 /// The reserve takes at most 1/`MAX_SHARE` of its file system.
@@ -110,7 +110,7 @@ impl Reserve {
     }
 
     fn file(&self) -> MutexGuard<'_, Option<File>> {
-        self.file.lock().unpoisoned()
+        self.file.lock()
     }
 }
 

@@ -6,10 +6,10 @@
 //! and the next claim succeeds once space is freed. A claim also fails if the state has no space,
 //! since the state may be on another disk and must hold all committed entries.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use commitlog::{CommitLog, FRAME_HEADER};
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 
 use crate::DiskSpaceCheck;
 
@@ -86,7 +86,7 @@ impl Space {
     ) -> Result<Claim, Full> {
         let frames = frames as u64;
         let bytes = bytes as u64 + frames * 2 * FRAME_HEADER;
-        let mut claimed = self.claimed.lock().unpoisoned();
+        let mut claimed = self.claimed.lock();
         let all = claimed.bytes + bytes + reserved;
         let count = claimed.frames + frames + 1;
         // Any other error has failed the log: the append reports it, and the node stops.
@@ -109,7 +109,7 @@ impl Space {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let mut claimed = self.space.claimed.lock().unpoisoned();
+        let mut claimed = self.space.claimed.lock();
         claimed.bytes -= self.bytes;
         claimed.frames -= self.frames;
     }

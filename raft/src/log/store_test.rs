@@ -1,7 +1,7 @@
 //! openraft's storage test suite, on the simulated disk and on a real directory.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
@@ -9,6 +9,7 @@ use openraft::entry::RaftEntry as _;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot, StorageError};
+use parking_lot::Mutex;
 
 use super::*;
 use crate::consensus::types::Reply;
@@ -29,7 +30,7 @@ impl RaftSnapshotBuilder<TypeConfig> for MockStateMachine {
     type SnapshotData = ();
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, ()>, io::Error> {
-        let mut memory = self.0.lock().unwrap();
+        let mut memory = self.0.lock();
         let meta = SnapshotMetaOf::<TypeConfig> {
             last_log_id: memory.applied,
             last_membership: memory.membership.clone(),
@@ -46,7 +47,7 @@ impl RaftStateMachine<TypeConfig> for MockStateMachine {
     async fn applied_state(
         &mut self,
     ) -> Result<(Option<RaftLogId>, StoredMembershipOf<TypeConfig>), io::Error> {
-        let memory = self.0.lock().unwrap();
+        let memory = self.0.lock();
         Ok((memory.applied, memory.membership.clone()))
     }
 
@@ -55,7 +56,7 @@ impl RaftStateMachine<TypeConfig> for MockStateMachine {
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            let mut memory = self.0.lock().unwrap();
+            let mut memory = self.0.lock();
             memory.applied = Some(entry.log_id);
             if let Some(membership) = entry.get_membership() {
                 memory.membership =
@@ -77,7 +78,7 @@ impl RaftStateMachine<TypeConfig> for MockStateMachine {
         meta: &SnapshotMetaOf<TypeConfig>,
         (): (),
     ) -> Result<(), io::Error> {
-        let mut memory = self.0.lock().unwrap();
+        let mut memory = self.0.lock();
         memory.applied = meta.last_log_id;
         memory.membership = meta.last_membership.clone();
         memory.snapshot = Some(meta.clone());
@@ -87,7 +88,7 @@ impl RaftStateMachine<TypeConfig> for MockStateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<SnapshotOf<TypeConfig, ()>>, io::Error> {
-        let snapshot = self.0.lock().unwrap().snapshot.clone();
+        let snapshot = self.0.lock().snapshot.clone();
         Ok(snapshot.map(|meta| Snapshot { meta, snapshot: () }))
     }
 }

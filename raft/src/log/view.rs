@@ -1,11 +1,11 @@
 //! In-memory log metadata shared by a node's tasks.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use commitlog::position::{LogId, LogIndex, LogOffset};
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::watermarks::Watermarks;
@@ -66,11 +66,11 @@ impl LogView {
     }
 
     pub(crate) fn last(&self) -> Option<LogId> {
-        *self.last.lock().unpoisoned()
+        *self.last.lock()
     }
 
     pub(crate) fn vote(&self) -> Option<RaftVote> {
-        *self.vote.lock().unpoisoned()
+        *self.vote.lock()
     }
 
     /// The term at startup. If this node led this term or an earlier one, a previous process did:
@@ -80,7 +80,7 @@ impl LogView {
     }
 
     pub(crate) fn set_vote(&self, vote: RaftVote) {
-        *self.vote.lock().unpoisoned() = Some(vote);
+        *self.vote.lock() = Some(vote);
     }
 
     pub(crate) fn last_stamp(&self) -> u64 {
@@ -90,18 +90,18 @@ impl LogView {
     /// Entries up to `last` are in the log, the last one stamped `stamp`.
     pub(crate) fn appended(&self, last: LogId, stamp: u64) {
         self.watermarks.appended(last.index);
-        *self.last.lock().unpoisoned() = Some(last);
+        *self.last.lock() = Some(last);
         self.last_stamp.store(stamp, Ordering::Release);
     }
 
     pub(crate) fn apply_took(&self, took: Duration) {
         if took >= STALL {
-            *self.slow_applies.lock().unpoisoned() += took;
+            *self.slow_applies.lock() += took;
         }
     }
 
     pub(crate) fn slow_applies(&self) -> Duration {
-        *self.slow_applies.lock().unpoisoned()
+        *self.slow_applies.lock()
     }
 
     pub(crate) fn stored(&self) -> Option<LogIndex> {
@@ -116,7 +116,7 @@ impl LogView {
     pub(crate) fn truncated(&self, last: Option<LogId>) {
         let index = last.map(|last| last.index);
         self.watermarks.truncated(index);
-        *self.last.lock().unpoisoned() = last;
+        *self.last.lock() = last;
     }
 
     /// Lowers the stored index to at most `last`.
@@ -128,7 +128,7 @@ impl LogView {
     /// Records that the entries up to `upto` are being purged.
     pub(crate) fn purged(&self, upto: LogId) {
         self.watermarks.purged(upto.index);
-        let mut last = self.last.lock().unpoisoned();
+        let mut last = self.last.lock();
         *last = (*last).max(Some(upto));
         self.set_stored(upto.index);
     }
@@ -136,7 +136,7 @@ impl LogView {
     /// A snapshot as of `last` was installed; the log now ends at `log_last`.
     pub(crate) fn installed(&self, last: LogId, log_last: LogId, stamp: u64) {
         self.watermarks.installed(last, log_last);
-        *self.last.lock().unpoisoned() = Some(log_last);
+        *self.last.lock() = Some(log_last);
         self.last_stamp.store(stamp, Ordering::Release);
         self.stored.send_replace(Some(log_last.index));
     }
@@ -153,11 +153,11 @@ impl LogView {
 
     /// The state machine's value after the last apply.
     pub(crate) fn sends(&self) -> Option<Sends> {
-        *self.sends.lock().unpoisoned()
+        *self.sends.lock()
     }
 
     pub(crate) fn set_sends(&self, sends: Option<Sends>) {
-        *self.sends.lock().unpoisoned() = sends;
+        *self.sends.lock() = sends;
     }
 
     pub(crate) fn reset_stamp(&self, stamp: u64) {

@@ -1,10 +1,8 @@
 //! The purged, applied, committed and last log indexes. `purged <= applied <= committed <= last` is
 //! asserted where any of them moves.
 
-use std::sync::Mutex;
-
 use commitlog::position::{LogId, LogIndex};
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 
 /// The marks of one replica. Each is the index of an entry, `None` before the first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -109,16 +107,16 @@ impl Watermarks {
     }
 
     pub(crate) fn marks(&self) -> Marks {
-        self.0.lock().unpoisoned().marks
+        self.0.lock().marks
     }
 
     /// The last entry applied or installed since the start.
     pub(crate) fn applied_id(&self) -> Option<LogId> {
-        self.0.lock().unpoisoned().applied_id
+        self.0.lock().applied_id
     }
 
     fn update(&self, change: impl FnOnce(&mut State)) {
-        let mut state = self.0.lock().unpoisoned();
+        let mut state = self.0.lock();
         change(&mut state);
         state.check();
     }

@@ -15,7 +15,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use proto::internal::{ErrorChain, replace_file};
+use proto::{ErrorChain, replace_file};
 
 use super::applied::AppliedMembership;
 use crate::NodeId;

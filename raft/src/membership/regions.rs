@@ -71,9 +71,10 @@ pub(crate) fn without(membership: &Membership, removed: &BTreeSet<NodeId>) -> BT
     let mut former = former_members(membership).to_vec();
     for node in leaving.into_values() {
         former.retain(|known| known.raft_address != node.raft_addr);
-        let mut member = FormerMember::default();
-        member.raft_address = node.raft_addr;
-        member.is_in_second_region = node.region == Region::Second;
+        let member = FormerMember {
+            raft_address: node.raft_addr,
+            is_in_second_region: node.region == Region::Second,
+        };
         former.push(member);
     }
     former.retain(|known| staying.values().all(|node| node.raft_addr != known.raft_address));
@@ -159,9 +160,7 @@ mod tests {
 
     #[test]
     fn the_addresses_of_a_lost_region_are_remembered_in_fixed_bytes() {
-        let mut promotion = Promotion::default();
-        promotion.time_ms = 9;
-        promotion.parent_time_ms = 8;
+        let mut promotion = Promotion { time_ms: 9, parent_time_ms: 8, ..Default::default() };
         promotion.term_ends.push(proto::raft_rpc::LogId { term: 3, index: 9 });
         promotion.ancestors.push(Promotion::default());
         let bytes = encode(&promoted_second(promotion));
@@ -178,11 +177,13 @@ mod tests {
 
     #[test]
     fn a_promoted_membership_has_fixed_bytes() {
-        let mut promotion = Promotion::default();
-        promotion.term = 1_000_000_002;
-        promotion.base = Some(proto::raft_rpc::LogId { term: 3, index: 9 });
-        promotion.base_end = 100;
-        promotion.base_stamp_ms = 7;
+        let promotion = Promotion {
+            term: 1_000_000_002,
+            base: Some(proto::raft_rpc::LogId { term: 3, index: 9 }),
+            base_end: 100,
+            base_stamp_ms: 7,
+            ..Default::default()
+        };
         let members = promoted_second(promotion);
         let bytes = encode(&members);
         assert_eq!(

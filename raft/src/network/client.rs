@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use commitlog::{Bug, CommitLog};
@@ -25,8 +25,9 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes};
-use proto::internal::raft_metadata::PINNED;
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::Mutex;
+use proto::ErrorChain;
+use proto::legacy::raft_metadata::PINNED;
 use proto::raft_rpc as rpc;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
@@ -422,21 +423,21 @@ struct Outstanding {
 
 impl OutstandingRequests {
     fn push(&self, request: Outstanding) {
-        self.0.lock().unpoisoned().push_back(request);
+        self.0.lock().push_back(request);
     }
 
     fn pop(&self) -> Option<Outstanding> {
-        self.0.lock().unpoisoned().pop_front()
+        self.0.lock().pop_front()
     }
 
     /// The last entry of the oldest request that has entries.
     fn first_entry(&self) -> Option<LogIndex> {
-        let requests = self.0.lock().unpoisoned();
+        let requests = self.0.lock();
         requests.iter().find_map(|request| request.last).map(|id| LogIndex(id.index()))
     }
 
     fn oldest(&self) -> Option<Instant> {
-        self.0.lock().unpoisoned().front().map(|request| request.sent_at)
+        self.0.lock().front().map(|request| request.sent_at)
     }
 }
 

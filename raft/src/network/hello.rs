@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::internal::raft_metadata::{ENTRY, NEWLY_RESTORED, STALL_MS};
+use proto::legacy::raft_metadata::{ENTRY, NEWLY_RESTORED, STALL_MS};
 use proto::raft_rpc as rpc;
 use tonic::Status;
 

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
+use proto::raft_rpc::WitnessRequest;
 use proto::raft_rpc::raft_client::RaftClient;
 use proto::standby_rpc::regions_client::RegionsClient;
-use proto::{internal::Unpoisoned, raft_rpc::WitnessRequest};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tonic::Request;
@@ -149,16 +150,16 @@ impl Links {
 
     /// The link to `node` at its last known address.
     pub(crate) fn latest(&self, node: NodeId) -> Option<Link> {
-        self.open.lock().unpoisoned().get(&node).cloned()
+        self.open.lock().get(&node).cloned()
     }
 
     pub(crate) fn forget(&self, node: NodeId) {
-        self.open.lock().unpoisoned().remove(&node);
+        self.open.lock().remove(&node);
     }
 
     /// The link to `node`, reopened if its address has changed.
     pub(crate) fn to(&self, node: NodeId, addr: &str) -> Link {
-        let mut open = self.open.lock().unpoisoned();
+        let mut open = self.open.lock();
         match open.get(&node) {
             Some(link) if *link.addr == *addr => link.clone(),
             _ => {

@@ -7,13 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use proto::internal::ErrorChain;
+use parking_lot::Mutex;
+use proto::ErrorChain;
+use proto::Timestamp;
 use proto::raft_rpc as rpc;
 use proto::wire::Mismatch;
-use proto::{Timestamp, internal::Unpoisoned};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
@@ -140,25 +141,25 @@ impl Presence {
 
     /// The latest report of every peer that has sent one.
     pub(crate) fn reports(&self) -> BTreeMap<NodeId, PeerReport> {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         peers.iter().filter_map(|(id, peer)| Some((*id, peer.report.clone()?))).collect()
     }
 
     /// A peer's client address, if it has advertised one.
     pub(crate) fn client_addr(&self, node: NodeId) -> Option<String> {
-        self.peers.lock().unpoisoned().get(&node)?.client_addr.clone()
+        self.peers.lock().get(&node)?.client_addr.clone()
     }
 
     /// The advertised client address of each of a peer's listeners.
     pub(crate) fn client_addrs(&self, node: NodeId) -> Vec<String> {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         peers.get(&node).map(|peer| peer.client_addrs.clone()).unwrap_or_default()
     }
 
     /// Whether the process of a peer that led in `term` is certainly dead. `boot_id` is `None` and
     /// `term` is 0 if unknown.
     pub(crate) fn is_dead(&self, node: NodeId, boot_id: Option<u64>, term: u64) -> bool {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         let Some(peer) = peers.get(&node) else { return false };
         // The current process started after that term began.
         let restarted_since = (1..=peer.born_in_term).contains(&term);
@@ -170,12 +171,12 @@ impl Presence {
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         peers.get(&node).is_some_and(|peer| matches!(peer.process, Process::Alive { .. }))
     }
 
     pub(crate) fn is_drained(&self, node: NodeId) -> bool {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         peers.get(&node).is_some_and(|peer| peer.drained)
     }
 
@@ -187,18 +188,18 @@ impl Presence {
     }
 
     pub(crate) fn is_watched_by(&self, node: NodeId) -> bool {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         peers.get(&node).is_some_and(|peer| peer.watch.strong_count() > 0)
     }
 
     /// The last measured round trip to a peer, which may have disconnected since.
     pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
-        self.peers.lock().unpoisoned().get(&node)?.round_trips.estimate()
+        self.peers.lock().get(&node)?.round_trips.estimate()
     }
 
     /// The round trip to each connected peer, by ascending id.
     pub(crate) fn round_trips(&self) -> Vec<(NodeId, Duration)> {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         let alive = peers.iter().filter(|(_, peer)| matches!(peer.process, Process::Alive { .. }));
         alive.filter_map(|(node, peer)| Some((*node, peer.round_trips.estimate()?))).collect()
     }
@@ -206,23 +207,23 @@ impl Presence {
     /// Like [`Self::round_trips`], for the peers that can share an election with this node.
     pub(crate) fn round_trips_in_region(&self) -> Vec<(NodeId, Duration)> {
         let mut peers = self.round_trips();
-        let other_region = self.other_region.lock().unpoisoned();
+        let other_region = self.other_region.lock();
         peers.retain(|(node, _)| !other_region.contains(node));
         peers
     }
 
     pub(crate) fn set_other_region(&self, members: BTreeSet<NodeId>) {
-        *self.other_region.lock().unpoisoned() = members;
+        *self.other_region.lock() = members;
     }
 
     /// The preferred leaders among the peers, by ascending id.
     pub(crate) fn preferred(&self) -> Vec<NodeId> {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         peers.iter().filter(|(_, peer)| peer.preferred).map(|(node, _)| *node).collect()
     }
 
     fn set_leadership_flags(&self, node: NodeId, drained: bool, preferred: bool) {
-        let mut peers = self.peers.lock().unpoisoned();
+        let mut peers = self.peers.lock();
         let peer = peers.entry(node).or_insert(UNKNOWN);
         peer.drained = drained;
         peer.preferred = preferred;
@@ -245,24 +246,24 @@ impl Presence {
 
     /// Whether a peer has introduced itself to this process, with compatible wire versions.
     pub(crate) fn is_introduced(&self, node: NodeId) -> bool {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         peers.get(&node).is_some_and(|peer| peer.feature_level.is_some() && peer.mismatch.is_none())
     }
 
     /// The peers with incompatible wire versions, by ascending id.
     pub(crate) fn mismatches(&self) -> Vec<(NodeId, Mismatch)> {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         peers.iter().filter_map(|(node, peer)| Some((*node, peer.mismatch?))).collect()
     }
 
     /// A peer's feature level, if it has reported one.
     pub(crate) fn feature_level(&self, node: NodeId) -> Option<u32> {
-        self.peers.lock().unpoisoned().get(&node)?.feature_level
+        self.peers.lock().get(&node)?.feature_level
     }
 
     /// A peer's reported disk space, if the report is no older than `age`.
     pub(crate) fn disk(&self, node: NodeId, age: Duration) -> Option<DiskSpace> {
-        let (space, at) = self.peers.lock().unpoisoned().get(&node)?.disk?;
+        let (space, at) = self.peers.lock().get(&node)?.disk?;
         (at.elapsed() <= age).then_some(space)
     }
 
@@ -277,13 +278,13 @@ impl Presence {
     }
 
     pub(crate) fn was_full_within(&self, node: NodeId, age: Duration) -> bool {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         peers.get(&node).and_then(|peer| peer.rejected_at).is_some_and(|at| at.elapsed() <= age)
     }
 
     /// Records a peer's version mismatch, and logs it once.
     fn mismatched(&self, node: NodeId, mismatch: Mismatch) {
-        let mut peers = self.peers.lock().unpoisoned();
+        let mut peers = self.peers.lock();
         let state = peers.entry(node).or_insert(UNKNOWN);
         if state.mismatch.replace(mismatch) != Some(mismatch) {
             tracing::warn!(peer = %node, %mismatch, "peer has an incompatible protocol version");
@@ -291,21 +292,21 @@ impl Presence {
     }
 
     fn set_clock(&self, peer: NodeId, ms: Option<u64>) {
-        let mut peers = self.peers.lock().unpoisoned();
+        let mut peers = self.peers.lock();
         peers.entry(peer).or_insert(UNKNOWN).clock = Some((ms.map(Timestamp), Instant::now()));
     }
 
     /// A peer's wall clock now, if it reported recently. A release that does not report its clock
     /// is assumed to agree with `own`.
     pub(crate) fn clock(&self, node: NodeId, own: Timestamp) -> Option<Timestamp> {
-        let (time, at) = self.peers.lock().unpoisoned().get(&node)?.clock?;
+        let (time, at) = self.peers.lock().get(&node)?.clock?;
         let age = at.elapsed();
         (age <= MAX_REPORT_AGE).then(|| time.map_or(own, |time| time.plus(age)))
     }
 
     /// Whether a peer recently reported that it leads a quorum.
     pub(crate) fn leads_quorum(&self, node: NodeId) -> bool {
-        let peers = self.peers.lock().unpoisoned();
+        let peers = self.peers.lock();
         peers
             .get(&node)
             .and_then(|peer| peer.led_quorum)
@@ -316,13 +317,13 @@ impl Presence {
         if space == DiskSpace::default() {
             return;
         }
-        let mut peers = self.peers.lock().unpoisoned();
+        let mut peers = self.peers.lock();
         peers.entry(peer).or_insert(UNKNOWN).disk = Some((space, Instant::now()));
     }
 
     /// Marks a peer's process as alive after a message from it, even if the last dial failed.
     pub(crate) fn mark_alive(&self, peer: NodeId, boot_id: u64) {
-        let mut peers = self.peers.lock().unpoisoned();
+        let mut peers = self.peers.lock();
         let state = peers.entry(peer).or_insert(UNKNOWN);
         match state.process {
             Process::Alive { .. } => return,
@@ -334,7 +335,7 @@ impl Presence {
 
     /// Removes a former peer.
     pub(crate) fn forget(&self, peer: NodeId) {
-        if self.peers.lock().unpoisoned().remove(&peer).is_some() {
+        if self.peers.lock().remove(&peer).is_some() {
             self.changed.send_modify(|count| *count += 1);
         }
     }
@@ -348,7 +349,7 @@ impl Presence {
     }
 
     fn update(&self, peer: NodeId, change: impl FnOnce(&mut Peer)) {
-        let mut peers = self.peers.lock().unpoisoned();
+        let mut peers = self.peers.lock();
         let state = peers.entry(peer).or_insert(UNKNOWN);
         let observed = |peer: &Peer| {
             (peer.process, peer.report.clone(), peer.client_addr.clone(), peer.born_in_term)

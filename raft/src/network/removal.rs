@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use proto::internal::standby::epoch_of;
+use proto::standby::epoch_of;
 use proto::standby_rpc::{DescribeRequest, Report, Standing};
 use tokio::time::timeout;
 use tonic::Code;
@@ -18,10 +18,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether the peer is in this node's epoch. False if it does not respond; it repeats its notice.
 pub(super) async fn shares_history(link: &Link, local: &LocalNode) -> bool {
-    let mut report = Report::default();
-    report.group_id = local.introduction().group_id;
-    let mut message = DescribeRequest::default();
-    message.report = Some(report);
+    let report = Report { group_id: local.introduction().group_id, ..Default::default() };
+    let message = DescribeRequest { report: Some(report), ..Default::default() };
 
     let mut client = link.regions();
     let request = client.describe(link.request(Method::Describe, message));

@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::{FutureExt as _, Stream, StreamExt, stream};
-use proto::internal::raft_metadata::{ENTRY, NEWLY_RESTORED, PINNED, STALL_MS};
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::Mutex;
+use proto::ErrorChain;
+use proto::legacy::raft_metadata::{ENTRY, NEWLY_RESTORED, PINNED, STALL_MS};
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::raft_server::{Raft, RaftServer};
 use proto::standby_rpc::regions_server::{Regions, RegionsServer};
@@ -112,7 +113,7 @@ impl Server {
             });
             std::future::ready(match taken {
                 Ok((request, claim)) => {
-                    pending_claims.lock().unpoisoned().push_back(claim);
+                    pending_claims.lock().push_back(claim);
                     Some(request)
                 }
                 Err(status) => {
@@ -124,7 +125,7 @@ impl Server {
             })
         });
         let responses = consensus.raft.stream_append(requests).map(move |result| {
-            claims.lock().unpoisoned().pop_front();
+            claims.lock().pop_front();
             match result {
                 Ok(result) => Ok(convert::append_response(&result)),
                 Err(error) => Err(fatal(error)),

@@ -1,10 +1,9 @@
 //! The latest request for which each peer acknowledged this leader's term.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::NodeId;
@@ -37,7 +36,7 @@ impl TermAcks {
 
     /// Records that `peer` had voted in no later term when it received `request`.
     pub(crate) fn record(&self, peer: NodeId, request: RequestId) {
-        let mut latest = self.latest.lock().unpoisoned();
+        let mut latest = self.latest.lock();
         latest.entry(peer).and_modify(|known| *known = request.max(*known)).or_insert(request);
         drop(latest);
         self.changed.notify_waiters();
@@ -51,7 +50,7 @@ impl TermAcks {
         term: u64,
         sequence: u64,
     ) -> bool {
-        let latest = self.latest.lock().unpoisoned();
+        let latest = self.latest.lock();
         let counts = |request: &RequestId| request.term == term && request.sequence >= sequence;
         membership::is_quorum_by(membership, |node| {
             node == leader || latest.get(&NodeId(node)).is_some_and(counts)

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::internal::linger::{ENOUGH_SENDS, MIN_SENDS};
+use proto::linger::{ENOUGH_SENDS, MIN_SENDS};
 use tokio::time::Instant;
 
 use super::linger::{Linger, Trial};

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use proto::internal::linger::{ENOUGH_SENDS, MAX_WAIT};
+use proto::linger::{ENOUGH_SENDS, MAX_WAIT};
 use tokio::time::Instant;
 
 /// One in this many of the rounds is not waited for.

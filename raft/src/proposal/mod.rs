@@ -9,7 +9,7 @@ mod linger;
 mod pipeline;
 
 use std::cell::Cell;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,9 +17,10 @@ use commitlog::Bug;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardToLeader};
 use openraft::raft::ClientWriteResult;
+use parking_lot::{Mutex, MutexGuard};
+use proto::ErrorChain;
+use proto::Timestamp;
 use proto::clock::millis;
-use proto::internal::ErrorChain;
-use proto::{Timestamp, internal::Unpoisoned};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -56,7 +57,7 @@ impl Proposals {
     }
 
     fn batcher(&self) -> MutexGuard<'_, Batcher<Ack>> {
-        self.batcher.lock().unpoisoned()
+        self.batcher.lock()
     }
 
     /// Changes the batcher, and wakes the submitter if that leaves a batch ready.
@@ -284,7 +285,7 @@ enum Stage {
 
 impl InFlightEntry {
     fn commit(&self) {
-        let mut stage = self.stage.lock().unpoisoned();
+        let mut stage = self.stage.lock();
         if matches!(*stage, Stage::Sent(_)) {
             *stage = Stage::Committed;
             self.proposals.update(|batcher| batcher.committed(self.size, self.sent_at.elapsed()));
@@ -292,7 +293,7 @@ impl InFlightEntry {
     }
 
     fn finish(&self) {
-        let mut stage = self.stage.lock().unpoisoned();
+        let mut stage = self.stage.lock();
         match std::mem::replace(&mut *stage, Stage::Finished) {
             Stage::Sent(_) => self.proposals.update(|batcher| batcher.abandoned(self.size)),
             Stage::Committed => self.proposals.update(|batcher| batcher.applied(self.size)),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use commitlog::position::{LogIndex, LogOffset};
 use commitlog::{CommitLog, Disk, GroupId, Recovered, RepairCopy, inspect, repair_closed};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::time::{Instant, sleep};
 
 use super::{corrupt_segment, fetch, wait_for_segment};

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use commitlog::position::{LogIndex, LogOffset};
 use commitlog::{CommitLog, Extent, RepairCopy};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;

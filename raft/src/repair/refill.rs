@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use commitlog::CommitLog;
 use commitlog::position::{LogId, LogIndex};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::refill_request::Step as RequestStep;
 use proto::raft_rpc::snapshot_request::Step;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use commitlog::CommitLog;
 use commitlog::position::LogOffset;
 use futures::FutureExt as _;
-use proto::internal::{ErrorChain, TokenBucket};
+use proto::{ErrorChain, TokenBucket};
 use tokio::time::{Instant, sleep_until};
 
 use super::{Repairer, corrupt_segment};

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::sync::watch;
 
 use crate::Error;

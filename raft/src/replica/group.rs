@@ -1,12 +1,13 @@
 //! The public handle of one replica of a broker group.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use commitlog::Checksum;
 use commitlog::position::{LogIndex, LogOffset, Term};
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::Mutex;
+use proto::ErrorChain;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -489,7 +490,7 @@ async fn run_replica<S: StateMachine>(
 
 impl Inner {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.lock().unpoisoned().spawn(task);
+        self.tasks.lock().spawn(task);
     }
 
     fn watch_peers(&self) {
@@ -653,7 +654,7 @@ impl Inner {
         {
             tracing::warn!(error = %ErrorChain(&error), "failed to stop Raft");
         }
-        let mut tasks = std::mem::take(&mut *self.tasks.lock().unpoisoned());
+        let mut tasks = std::mem::take(&mut *self.tasks.lock());
         // The server stops once it has closed its connections; all other tasks are aborted.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, async { tasks.join_next().await }).await;
         tasks.shutdown().await;

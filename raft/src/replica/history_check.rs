@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use commitlog::position::LogIndex;
 use futures::future::join_all;
-use proto::internal::standby::epoch_of;
+use proto::standby::epoch_of;
 use tokio::time::{Instant, timeout};
 
 use super::shared::Shared;

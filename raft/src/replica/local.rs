@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+use proto::raft_rpc as rpc;
 use proto::wire;
-use proto::{internal::Unpoisoned, raft_rpc as rpc};
 use tokio::sync::watch;
 
 use crate::bootstrap::decision::{DataState, PeerInfo};
@@ -133,13 +134,13 @@ impl LocalNode {
     }
 
     pub(crate) fn set_stall(&self, score: Option<Duration>) {
-        *self.stall.lock().unpoisoned() = score;
+        *self.stall.lock() = score;
     }
 
     /// This node's stall score, unless it avoids leadership for any reason.
     pub(crate) fn stall_if_fit(&self) -> Option<Duration> {
         let unfit = self.unfit.load(Ordering::Relaxed) || self.clock_wrong.load(Ordering::Relaxed);
-        self.stall.lock().unpoisoned().filter(|_| !unfit)
+        self.stall.lock().filter(|_| !unfit)
     }
 
     /// Whether leadership should be transferred to this node.
@@ -168,11 +169,11 @@ impl LocalNode {
     }
 
     pub(crate) fn set_disk(&self, space: DiskSpace) {
-        *self.disk.lock().unpoisoned() = space;
+        *self.disk.lock() = space;
     }
 
     pub(crate) fn disk(&self) -> DiskSpace {
-        *self.disk.lock().unpoisoned()
+        *self.disk.lock()
     }
 
     pub(crate) fn set_members(&self, members: BTreeMap<NodeId, String>) {

@@ -10,8 +10,8 @@ use commitlog::{Bug, CommitLog, Disk, FaultDisk, GroupId, Identity, Recovered};
 use futures::{FutureExt as _, TryFutureExt as _};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Config as RaftConfig, SnapshotPolicy};
-use proto::internal::ErrorChain;
-use proto::internal::standby::epoch_of;
+use proto::ErrorChain;
+use proto::standby::epoch_of;
 
 use super::shared::Shared;
 use crate::bootstrap::decision::format_peers;

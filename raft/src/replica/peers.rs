@@ -1,13 +1,13 @@
 //! Finds the other replicas, also before Raft has started: repairs at startup need them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
@@ -38,13 +38,13 @@ impl Peers {
         let Some(Ok(stored)) = membership.map(membership::decode) else { return };
         let nodes = stored.membership.nodes();
         let known = nodes.map(|(id, node)| (NodeId(*id), node.raft_addr.clone())).collect();
-        *self.known.lock().unpoisoned() = known;
+        *self.known.lock() = known;
     }
 
     /// Adds the members from the `members` file, because the state may be older. Call this last:
     /// the listed nodes may have left, and must not prevent querying the seeds.
     pub(crate) fn load_cached(&self) {
-        let mut known = self.known.lock().unpoisoned();
+        let mut known = self.known.lock();
         for (id, addr) in members_file::load(&self.config.data_dir) {
             known.entry(id).or_insert(addr);
         }
@@ -64,7 +64,7 @@ impl Peers {
             Some((NodeId(reply.from.node_id), addr.clone()))
         });
         let found = join_all(found).await.into_iter().flatten().collect();
-        *self.known.lock().unpoisoned() = found;
+        *self.known.lock() = found;
     }
 
     /// The members as far as this node knows; empty if unknown.
@@ -75,7 +75,7 @@ impl Peers {
             let nodes = membership.nodes();
             nodes.map(|(id, node)| (NodeId(*id), node.raft_addr.clone())).collect()
         });
-        let known = || self.known.lock().unpoisoned().clone();
+        let known = || self.known.lock().clone();
         running.filter(|members: &BTreeMap<_, _>| !members.is_empty()).unwrap_or_else(known)
     }
 

@@ -1,8 +1,8 @@
 //! Reports why a node's startup is blocked.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Startup status, shared by the node and its owner. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -27,7 +27,7 @@ impl Startup {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<String>> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 }
 

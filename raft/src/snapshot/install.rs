@@ -11,7 +11,7 @@ use std::sync::mpsc;
 
 use commitlog::position::{LogId, LogOffset};
 use commitlog::{CommitLog, Disk, Replacement, incoming_name};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 
 use super::manifest::Manifest;
 use super::store::{LOG, STATE, SnapshotStore};

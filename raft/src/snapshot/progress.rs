@@ -1,11 +1,11 @@
 //! Progress of the snapshot transfers to other replicas.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::NodeId;
@@ -48,7 +48,7 @@ pub(crate) struct Transfers(Mutex<BTreeMap<NodeId, Arc<Transfer>>>);
 
 impl Transfers {
     fn map(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<Transfer>>> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     /// The progress of the transfer to `peer`, if any.

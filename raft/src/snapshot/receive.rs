@@ -8,7 +8,7 @@ use std::time::Duration;
 use commitlog::{Bug, CommitLog, Pin};
 use openraft::alias::SnapshotOf;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::snapshot_request::Step;
 use proto::raft_rpc::snapshot_response::Step as ResponseStep;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use commitlog::{
     CommitLog, Disk, Extent, FileDisk, GroupId, SegmentLinks, check_segment, segment_name,
 };
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 
 use super::install::holds;
 use super::manifest::{Manifest, StateFile};

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use commitlog::GroupId;
 use commitlog::position::LogId;
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::Mutex;
+use proto::ErrorChain;
 
 use super::manifest::{Manifest, StateFile};
 use super::{Error, failed, files};
@@ -145,7 +146,7 @@ impl SnapshotStore {
     }
 
     pub(crate) fn current(&self) -> Option<Arc<StoredSnapshot>> {
-        self.current.lock().unpoisoned().clone()
+        self.current.lock().clone()
     }
 
     /// The last entry in the current snapshot.
@@ -174,7 +175,7 @@ impl SnapshotStore {
 
     /// Discards a corrupt snapshot, which may be the current one.
     pub(crate) fn discard(&self, corrupt: &Arc<StoredSnapshot>) {
-        let mut current = self.current.lock().unpoisoned();
+        let mut current = self.current.lock();
         if current.as_ref().is_some_and(|current| Arc::ptr_eq(current, corrupt)) {
             *current = None;
         }
@@ -201,7 +202,7 @@ impl SnapshotStore {
         checkpoint: Checkpoint,
         corrupt: Option<&Arc<StoredSnapshot>>,
     ) -> Result<Arc<StoredSnapshot>, Error> {
-        let _building = self.building.lock().unpoisoned();
+        let _building = self.building.lock();
 
         // 1. Write the checkpoint into an empty directory; a failed build may have left files.
         let dir = self.dir.join(BUILDING);
@@ -241,7 +242,7 @@ impl SnapshotStore {
         let manifest =
             Manifest { group: self.group, last, membership, files: Vec::new(), log_end: None };
         let stored = StoredSnapshot::new(self.dir.join(name(last)), manifest);
-        *self.current.lock().unpoisoned() = Some(stored.clone());
+        *self.current.lock() = Some(stored.clone());
         Ok(stored)
     }
 
@@ -256,7 +257,7 @@ impl SnapshotStore {
         files::remove_dir(&path)?;
         files::rename(dir, &path)?;
         let stored = StoredSnapshot::new(path, manifest);
-        let mut current = self.current.lock().unpoisoned();
+        let mut current = self.current.lock();
         if let Some(older) = current.replace(stored.clone())
             && older.dir != stored.dir
         {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use commitlog::position::LogId;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use proto::internal::standby::epoch_of;
+use proto::standby::epoch_of;
 use proto::standby_rpc::{
     Activity, Backlog, GetStatusResponse, Loss, Replica, Report, Standing, View,
 };
@@ -28,8 +28,7 @@ pub(super) fn group_id(shared: &Shared) -> Bytes {
 }
 
 pub(super) fn report(shared: &Shared) -> Report {
-    let mut report = Report::default();
-    report.group_id = group_id(shared);
+    let mut report = Report { group_id: group_id(shared), ..Default::default() };
     report.broker_name.clone_from(&shared.local.broker_name);
     report.replica = Some(replica(shared));
     report.view = Some(view(shared));
@@ -52,8 +51,7 @@ pub(super) fn sees_leader(shared: &Shared) -> bool {
 
 pub(super) fn replica(shared: &Shared) -> Replica {
     let local = &shared.local;
-    let mut replica = Replica::default();
-    replica.node_id = local.node.0;
+    let mut replica = Replica { node_id: local.node.0, ..Default::default() };
     replica.raft_address.clone_from(&local.raft_addr);
     replica.client_address.clone_from(&local.client_addr);
     replica.set_standing(local.regions.standing());
@@ -101,8 +99,7 @@ pub(super) fn view(shared: &Shared) -> View {
 
 /// The history that this node's log is in.
 pub(super) fn own_view(shared: &Shared) -> View {
-    let mut view = View::default();
-    view.group_id = group_id(shared);
+    let mut view = View { group_id: group_id(shared), ..Default::default() };
     let Some(consensus) = shared.consensus.get() else { return view };
     // The sends are read first, so that they are never from a later history than the promotion.
     view.activity = activity(shared, consensus);
@@ -146,11 +143,13 @@ fn activity(shared: &Shared, consensus: &Consensus) -> Option<Activity> {
 
     let unapplied_until = unapplied_until(shared, consensus);
     let sends = consensus.log.sends()?;
-    let mut activity = Activity::default();
-    activity.sends = sends.count;
-    activity.last_send_ms = sends.last.0.max(unapplied_until);
-    activity.last_applied_send_ms = Some(sends.last.0);
-    activity.is_restored = sends.is_restored;
+    let mut activity = Activity {
+        sends: sends.count,
+        last_send_ms: sends.last.0.max(unapplied_until),
+        last_applied_send_ms: Some(sends.last.0),
+        is_restored: sends.is_restored,
+        ..Default::default()
+    };
     if sends.is_restored {
         // A replica that has joined later knows only when the first command came.
         let first_command = sends.restored_at.unwrap_or(running_since);

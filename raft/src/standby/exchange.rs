@@ -140,10 +140,11 @@ pub(super) async fn limits_of(shared: &Shared, node: NodeId) -> Option<BTreeMap<
 async fn exchange(shared: &Shared, link: &Link) -> Result<Description, Status> {
     let nonce = auth::nonce();
     let asked_with = shared.reports.known().tally.latest();
-    let mut message = DescribeRequest::default();
-    message.report = Some(describe::report(shared));
-    message.nonce = Bytes::copy_from_slice(&nonce);
-    message.counted_index = asked_with.applied_index;
+    let message = DescribeRequest {
+        report: Some(describe::report(shared)),
+        nonce: Bytes::copy_from_slice(&nonce),
+        counted_index: asked_with.applied_index,
+    };
     let mut client = link.regions();
     let response = timeout(TIMEOUT, client.describe(link.request(Method::Describe, message))).await;
     let response = response.map_err(|_| Status::deadline_exceeded("timed out"))??.into_inner();

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use commitlog::position::{LogId, LogIndex};
 use commitlog::{EntryInfo, Reader};
-use proto::internal::standby::epoch_of;
 use proto::raft_rpc as rpc;
+use proto::standby::epoch_of;
 use proto::standby_rpc::{Promotion, View};
 
 use crate::membership::Region;
@@ -155,19 +155,20 @@ pub(super) fn last_up_to(
 
 #[cfg(test)]
 mod tests {
-    use proto::internal::standby::first_term;
+    use proto::standby::first_term;
 
     use super::*;
 
     /// A promotion into `epoch` that leaves the history of `parent` after entry `index`.
     fn promotion(parent: Option<&Promotion>, epoch: u64, index: u64) -> Promotion {
-        let mut promotion = Promotion::default();
-        promotion.term = first_term(epoch);
-        promotion.time_ms = epoch;
-        promotion.base = Some(rpc::LogId { term: parent.map_or(1, |parent| parent.term), index });
-        promotion.parent_time_ms = parent.map_or(0, |parent| parent.time_ms);
-        promotion.ancestors = parent.map(ancestors_after).unwrap_or_default();
-        promotion
+        Promotion {
+            term: first_term(epoch),
+            time_ms: epoch,
+            base: Some(rpc::LogId { term: parent.map_or(1, |parent| parent.term), index }),
+            parent_time_ms: parent.map_or(0, |parent| parent.time_ms),
+            ancestors: parent.map(ancestors_after).unwrap_or_default(),
+            ..Default::default()
+        }
     }
 
     #[test]

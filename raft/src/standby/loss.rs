@@ -82,12 +82,12 @@ impl Tally {
 
     /// For a standby with this `loss`, which has counted its messages up to `counted_index`.
     pub(crate) fn backlog(&self, loss: Loss, counted_index: u64, now: Timestamp) -> Backlog {
-        let mut backlog = Backlog::default();
-        backlog.loss = Some(loss);
-        backlog.applied_index = self.latest.applied_index;
-        backlog.time_ms = self.samples.back().map_or(0, |sample| sample.time.0);
-        backlog.messages = self.loss_after(counted_index, None, now).messages;
-        backlog
+        Backlog {
+            loss: Some(loss),
+            applied_index: self.latest.applied_index,
+            time_ms: self.samples.back().map_or(0, |sample| sample.time.0),
+            messages: self.loss_after(counted_index, None, now).messages,
+        }
     }
 }
 
@@ -114,9 +114,8 @@ pub(crate) fn estimate(
     end: LogEnd,
     now: Timestamp,
 ) -> Loss {
-    let mut loss = Loss::default();
-    loss.is_lower_bound = true;
-    loss.complete_until_ms = end.stamp.0;
+    let mut loss =
+        Loss { is_lower_bound: true, complete_until_ms: end.stamp.0, ..Default::default() };
     match known {
         Some(KnownBacklog { backlog, .. }) if backlog.applied_index <= end.index => {
             loss.complete_until_ms = end.stamp.0.max(backlog.time_ms);

@@ -106,7 +106,7 @@ impl Uptime {
 
 #[cfg(test)]
 mod tests {
-    use proto::internal::standby::first_term;
+    use proto::standby::first_term;
     use proto::standby_rpc::{Activity, Promotion};
 
     use super::*;
@@ -114,20 +114,18 @@ mod tests {
     const PROMOTED_AT: u64 = 100;
 
     fn original(running_since_ms: u64, last_send_ms: u64) -> View {
-        let mut activity = Activity::default();
-        activity.running_since_ms = running_since_ms;
-        activity.last_send_ms = last_send_ms;
+        let activity = Activity { running_since_ms, last_send_ms, ..Default::default() };
 
-        let mut view = View::default();
-        view.activity = Some(activity);
-        view
+        View { activity: Some(activity), ..Default::default() }
     }
 
     fn promoted(running_since_ms: u64, last_send_ms: u64) -> View {
-        let mut promotion = Promotion::default();
-        promotion.term = first_term(1);
-        promotion.time_ms = PROMOTED_AT;
-        promotion.removed_node_ids = vec![1];
+        let promotion = Promotion {
+            term: first_term(1),
+            time_ms: PROMOTED_AT,
+            removed_node_ids: vec![1],
+            ..Default::default()
+        };
 
         let mut view = original(running_since_ms, last_send_ms);
         view.term = promotion.term;

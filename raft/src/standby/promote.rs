@@ -19,7 +19,7 @@ use commitlog::position::LogId;
 use futures::future::join_all;
 use openraft::entry::{RaftEntry as _, RaftPayload as _};
 use openraft::raft::AppendEntriesRequest;
-use proto::internal::standby::{epoch_of, first_term};
+use proto::standby::{epoch_of, first_term};
 use proto::standby_rpc::{PromoteRequest, PromoteResponse, Promotion, Standing};
 use proto::{Timestamp, raft_rpc as rpc};
 use tokio::time::{Instant, sleep, timeout};
@@ -335,11 +335,13 @@ impl Attempt<'_> {
 
         // The entry is not there if a snapshot has just replaced the log.
         let log_end = self.consensus.receiver.log.state().end;
-        let mut promotion = Promotion::default();
-        promotion.term = term;
-        promotion.base = Some(lineage::wire_id(base.map_or(last, |base| base.log_id)));
-        promotion.base_end = common.map_or(log_end, |entry| entry.end).0;
-        promotion.base_stamp_ms = common.map_or(last_stamp, |entry| entry.stamp);
+        let mut promotion = Promotion {
+            term,
+            base: Some(lineage::wire_id(base.map_or(last, |base| base.log_id))),
+            base_end: common.map_or(log_end, |entry| entry.end).0,
+            base_stamp_ms: common.map_or(last_stamp, |entry| entry.stamp),
+            ..Default::default()
+        };
 
         if !self.survey.records_lineage(self.shared) {
             return Ok(promotion);

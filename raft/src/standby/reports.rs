@@ -1,12 +1,11 @@
 //! The latest status reports from the replicas of both regions, and from the application.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use proto::{
     Timestamp,
-    internal::Unpoisoned,
     standby_rpc::{Replica, View},
 };
 use tokio::time::Instant;
@@ -88,6 +87,6 @@ pub(crate) struct Reports {
 
 impl Reports {
     pub(crate) fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unpoisoned()
+        self.known.lock()
     }
 }

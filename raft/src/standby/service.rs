@@ -22,11 +22,13 @@ impl Regions for RegionService {
         shared.credentials.authenticate(&request, Method::Describe)?;
         let message = request.into_inner();
         let caller = exchange::receive(shared, message.report.unwrap_or_default()).await?;
-        let mut response = DescribeResponse::default();
-        response.report = Some(describe::report(shared));
-        response.proof = shared.credentials.token(&message.nonce).into();
-        response.backlog =
-            caller.and_then(|caller| describe::backlog(shared, &caller, message.counted_index));
+        let mut response = DescribeResponse {
+            report: Some(describe::report(shared)),
+            proof: shared.credentials.token(&message.nonce).into(),
+            backlog: caller
+                .and_then(|caller| describe::backlog(shared, &caller, message.counted_index)),
+            ..Default::default()
+        };
         response.limits.extend(shared.reports.known().limits.clone());
         Ok(Response::new(response))
     }

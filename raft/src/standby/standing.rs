@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use proto::internal::standby::{epoch_of, standing_name};
 use proto::raft_rpc as rpc;
+use proto::standby::{epoch_of, standing_name};
 use proto::standby_rpc::Standing;
 use tokio::sync::watch;
 use tonic::Status;

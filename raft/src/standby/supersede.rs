@@ -10,9 +10,9 @@ use commitlog::position::LogId;
 use openraft::raft::AppendEntriesRequest;
 use prost::Message as _;
 use proto::Timestamp;
-use proto::internal::standby::{epoch_of, first_term};
-use proto::internal::{ErrorChain, replace_file};
+use proto::standby::{epoch_of, first_term};
 use proto::standby_rpc::{Activity, Promotion, Replica, Standing, View};
+use proto::{ErrorChain, replace_file};
 use tonic::Status;
 
 use super::describe;

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use proto::internal::standby::epoch_of;
+use proto::standby::epoch_of;
 use proto::standby_rpc::{Replica, Standing};
 use tonic::Status;
 

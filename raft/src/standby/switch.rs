@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::standby_rpc::{Standing, SwitchRequest, SwitchResponse};
 use tokio::time::timeout;
 use tonic::Status;
@@ -113,9 +113,7 @@ pub(super) async fn execute(
     let switching =
         tokio::spawn(async move { changer.switch_region(caller, request.dry_run).await });
     let leader = switching.await.map_err(stopped)?.map_err(|error| refusal(&error))?;
-    let mut response = SwitchResponse::default();
-    response.leader_id = leader.0;
-    Ok(response)
+    Ok(SwitchResponse { leader_id: leader.0 })
 }
 
 /// `UNAVAILABLE` if a repetition may succeed.

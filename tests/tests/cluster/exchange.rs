@@ -1,11 +1,12 @@
 //! Official clients and our SDK read each other's messages: every type, with every attribute.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use futures::future::join_all;
-use proto::{admin, clock, internal::Unpoisoned, v2::MessageType};
+use parking_lot::Mutex;
+use proto::{admin, clock, v2::MessageType};
 use raftmq_client::{
     ClientConfig, ConsumeResult, Message, MessageView, Producer, PushConsumer, Resolution,
 };
@@ -200,7 +201,7 @@ async fn exchange(cluster: &Cluster, library: &Library, kind: MessageType) {
     let consumer = PushConsumer::builder(config(), ours).subscribe(topic, "*");
     let consumer = consumer.listen(move |message| {
         let one = (message.message_id().to_owned(), Observed::from(&message));
-        arrive.lock().unpoisoned().push(one);
+        arrive.lock().push(one);
         async { ConsumeResult::Success }
     });
     let consumer = consumer.await.expect("it starts");
@@ -232,14 +233,14 @@ async fn exchange(cluster: &Cluster, library: &Library, kind: MessageType) {
     expected.assert_delivered(&format!("{language}: {topic}"), &read);
     // So does the SDK.
     eventually(&format!("{topic} arrives at our consumer"), DELIVERY_TIMEOUT, async || {
-        match expected.missing(&arrived.lock().unpoisoned()) {
+        match expected.missing(&arrived.lock()) {
             0 => Ok(()),
             missing => Err(format!("{missing} are missing")),
         }
     })
     .await;
     assert!(consumer.close().await, "everything is acknowledged");
-    expected.assert_delivered(topic, &arrived.lock().unpoisoned());
+    expected.assert_delivered(topic, &arrived.lock());
     simple.close().await.expect("it closes");
     official.close().await.expect("it closes");
     producer.close().await;

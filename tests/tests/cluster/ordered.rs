@@ -1,12 +1,13 @@
 //! Order per message group, and dead letters, while leaders are killed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use jepsen::Message;
-use proto::{internal::Unpoisoned, v2};
+use parking_lot::{Mutex, MutexGuard};
+use proto::v2;
 use tests::cluster::ELECTION;
 use tests::producer::normal_message;
 use tests::rpc::{DEADLINE, Rpc};
@@ -81,7 +82,7 @@ struct Workload {
 
 impl Workload {
     fn checker(&self) -> MutexGuard<'_, OrderChecker> {
-        self.checker.lock().unpoisoned()
+        self.checker.lock()
     }
 }
 

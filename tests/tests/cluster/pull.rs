@@ -1,20 +1,18 @@
 //! Pulls, offsets, queue assignment, resets, queries and backlog counts, across leader kills.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+use proto::admin::{
+    self, GroupProgressRequest, PutGroupRequest, QueryMessagesRequest, QueueChoice, QueuePlace,
+    ResetOffsetsRequest, TrackMessageRequest, message_track, query_messages_request::By,
+    reset_offsets_request::To,
+};
 use proto::clock::wall_now;
 use proto::v2;
-use proto::{
-    admin::{
-        self, GroupProgressRequest, PutGroupRequest, QueryMessagesRequest, QueueChoice, QueuePlace,
-        ResetOffsetsRequest, TrackMessageRequest, message_track, query_messages_request::By,
-        reset_offsets_request::To,
-    },
-    internal::Unpoisoned,
-};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tests::cluster::{DRAIN, ELECTION};
@@ -479,7 +477,7 @@ async fn messages_are_found_and_tracked() {
     let held = Mutex::new(Vec::new());
     eventually("everything is received", DRAIN, async || {
         let received = consumer.receive(BATCH, INVISIBLE, Duration::from_secs(5)).await;
-        let mut held = held.lock().unpoisoned();
+        let mut held = held.lock();
         held.extend(received.map_err(|e| format!("{e:?}"))?);
         if held.len() == 40 { Ok(()) } else { Err(format!("{}", held.len())) }
     })
@@ -497,7 +495,7 @@ async fn messages_are_found_and_tracked() {
     };
     let held_now = track(stored.offset).await;
     assert_eq!((held_now.state(), held_now.done_ms), (message_track::State::InFlight, 0));
-    let held = held.into_inner().unpoisoned();
+    let held = held.into_inner();
     let one = held.iter().find(|delivery| delivery.id == "id-7").expect("it was received");
     let before = wall_now();
     consumer.ack(std::slice::from_ref(one)).await.expect("acks");

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::{admin, internal::Unpoisoned, v2};
+use parking_lot::Mutex;
+use proto::{admin, v2};
 use raftmq_client::{
     ClientConfig, ConsumeResult, FilterExpression, InitialOffset, MemoryOffsets, Message,
     MessageQueue, Producer, PullConsumer, PushConsumer, QueueSelector, Resolution, SimpleConsumer,
@@ -40,15 +41,15 @@ struct Received(Arc<Mutex<BTreeMap<String, u32>>>);
 
 impl Received {
     fn add(&self, text: String) {
-        *self.0.lock().unpoisoned().entry(text).or_default() += 1;
+        *self.0.lock().entry(text).or_default() += 1;
     }
 
     fn texts(&self) -> BTreeSet<String> {
-        self.0.lock().unpoisoned().keys().cloned().collect()
+        self.0.lock().keys().cloned().collect()
     }
 
     fn deliveries(&self) -> u32 {
-        self.0.lock().unpoisoned().values().sum()
+        self.0.lock().values().sum()
     }
 }
 
@@ -72,17 +73,17 @@ async fn queues_by_body(cluster: &Cluster, count: usize) -> BTreeMap<String, Mes
     let add = Arc::clone(&queues);
     let consumer = PushConsumer::builder(config(cluster), "places").subscribe("orders", "*");
     let listening = consumer.listen(move |message| {
-        add.lock().unpoisoned().insert(text(&message), message.queue().clone());
+        add.lock().insert(text(&message), message.queue().clone());
         async { ConsumeResult::Success }
     });
     let consumer = listening.await.expect("it starts");
-    eventually("everything arrives", DRAIN, async || match queues.lock().unpoisoned().len() {
+    eventually("everything arrives", DRAIN, async || match queues.lock().len() {
         received_count if received_count == count => Ok(()),
         received_count => Err(format!("{received_count} of {count}")),
     })
     .await;
     assert!(consumer.close().await);
-    let queues = queues.lock().unpoisoned();
+    let queues = queues.lock();
     queues.clone()
 }
 
@@ -260,7 +261,7 @@ async fn message_order_survives_a_leader_kill() {
         .listen(move |message| {
             let group = message.message_group().expect("it is ordered").to_owned();
             let step = text(&message).parse().expect("a number");
-            let mut seen = recorder.lock().unpoisoned();
+            let mut seen = recorder.lock();
             let steps = seen.entry(group).or_default();
             // Duplicates are allowed, reordering is not.
             if !steps.contains(&step) {
@@ -287,12 +288,12 @@ async fn message_order_survives_a_leader_kill() {
     }
     cluster.leader_after(status.term).await;
     wait("every step is done", DRAIN, async || {
-        let seen = seen.lock().unpoisoned();
+        let seen = seen.lock();
         let count: usize = seen.values().map(Vec::len).sum();
         if count == GROUPS * EACH { Ok(()) } else { Err(count) }
     })
     .await;
-    for (group, steps) in &*seen.lock().unpoisoned() {
+    for (group, steps) in &*seen.lock() {
         assert!(steps.is_sorted(), "{group}: {steps:?}");
     }
     assert!(consumer.close().await);

@@ -16,11 +16,10 @@ const TOPIC: &str = "orders";
 
 /// Creates the consumer groups with one command.
 async fn create_groups(channel: &Channel, groups: &BTreeSet<String>) {
-    let mut request = AddSubscriptionsRequest::default();
-    request.broker_name = "broker-a".to_owned();
+    let mut request =
+        AddSubscriptionsRequest { broker_name: "broker-a".to_owned(), ..Default::default() };
     for group in groups {
-        let mut subscription = Subscription::default();
-        subscription.topic = TOPIC.to_owned();
+        let mut subscription = Subscription { topic: TOPIC.to_owned(), ..Default::default() };
         subscription.group.clone_from(group);
         request.subscriptions.push(subscription);
     }

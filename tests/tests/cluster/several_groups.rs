@@ -1,12 +1,13 @@
 //! A topic in two broker groups, while one of them is down.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use jepsen::{Anomaly, Message, Outcome};
-use proto::{admin, internal::Unpoisoned, v2};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{admin, v2};
 use tests::cluster::{DRAIN, ELECTION};
 use tests::producer::normal_message;
 use tests::rpc::{DEADLINE, Rpc};
@@ -80,7 +81,7 @@ struct Workload {
 
 impl Workload {
     fn checker(&self) -> MutexGuard<'_, OrderChecker> {
-        self.checker.lock().unpoisoned()
+        self.checker.lock()
     }
 }
 
@@ -375,7 +376,7 @@ async fn unordered_traffic_continues_while_a_broker_group_is_down() {
                 while !*stopped.borrow() {
                     let fate = producer.send_one().await;
                     assert_eq!(fate, Outcome::Done, "every send succeeds after retries");
-                    gap.lock().unpoisoned().sent();
+                    gap.lock().sent();
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
             });
@@ -388,7 +389,7 @@ async fn unordered_traffic_continues_while_a_broker_group_is_down() {
         async move { reader.consume_until(stopped).await }
     });
     let longest = || {
-        let mut gap = gap.lock().unpoisoned();
+        let mut gap = gap.lock();
         std::mem::take(&mut gap.longest)
     };
     let sent = || cluster.ledger.acknowledged();

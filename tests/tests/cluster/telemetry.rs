@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tests::address::Host;
 use tests::cluster::ELECTION;
@@ -62,14 +62,14 @@ impl Collector {
         let port = listener.local_addr().expect("an address").port();
         let last = Arc::clone(&self.0);
         tokio::spawn(http_server::serve(listener, move |request| {
-            *last.lock().unpoisoned() = Some(request);
+            *last.lock() = Some(request);
             String::new()
         }));
         port
     }
 
     fn last(&self) -> Result<Request<Bytes>, &'static str> {
-        self.0.lock().unpoisoned().clone().ok_or("no request yet")
+        self.0.lock().clone().ok_or("no request yet")
     }
 }
 

@@ -1,16 +1,14 @@
 //! Transactions on a real cluster: official clients, leader kills and write amplification.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use jepsen::{Action, Message, Outcome};
+use parking_lot::Mutex;
+use proto::admin::{self, ListTransactionsRequest, ResolveTransactionRequest, Transaction};
 use proto::v2::{self, MessageType, TransactionResolution};
-use proto::{
-    admin::{self, ListTransactionsRequest, ResolveTransactionRequest, Transaction},
-    internal::Unpoisoned,
-};
 use rand::RngExt;
 use tests::cluster::{DRAIN, ELECTION};
 use tests::official::{LANGUAGES, Official};
@@ -90,21 +88,21 @@ async fn bodies(cluster: &Cluster, group: &str, count: usize) -> BTreeSet<String
     let noted = Arc::clone(&seen);
     let identify = Arc::new(move |message: &v2::Message| {
         let body = String::from_utf8_lossy(&message.body).into_owned();
-        noted.lock().unpoisoned().insert(body);
+        noted.lock().insert(body);
         None
     });
     let mut consumer = cluster.consumer(group, TOPIC).identifying_by(identify);
     let start = Instant::now();
     while start.elapsed() < DRAIN {
         let found = consumer.receive(32, Duration::from_secs(30), Duration::from_secs(5)).await;
-        let enough = seen.lock().unpoisoned().len() >= count;
+        let enough = seen.lock().len() >= count;
         match found {
             Ok(found) if found.is_empty() && enough => break,
             Ok(found) => drop(consumer.ack(&found).await),
             Err(_) => tokio::time::sleep(PAUSE).await,
         }
     }
-    let seen = seen.lock().unpoisoned();
+    let seen = seen.lock();
     seen.clone()
 }
 
@@ -189,7 +187,7 @@ impl Applications {
         let (number, mut message) = self.producer.next_message();
         let system = message.system_properties.as_mut().expect("system properties");
         system.message_type = MessageType::Transaction.into();
-        self.plans.lock().unpoisoned().insert(number, plan);
+        self.plans.lock().insert(number, plan);
         // Keep the client id across retries: sends are deduplicated by client and message id.
         let id = self.rpc().client_id().to_owned();
         let mut retry = Retry::new();
@@ -223,11 +221,11 @@ impl Applications {
             let action = Action::Send { message, fate: Outcome::Done, offset: None };
             self.cluster.ledger.record(began, action);
         }
-        self.ended.lock().unpoisoned().insert(message);
+        self.ended.lock().insert(message);
     }
 
     fn verdict(&self, message: Message) -> TransactionResolution {
-        let plan = self.plans.lock().unpoisoned()[&message];
+        let plan = self.plans.lock()[&message];
         match plan {
             Plan::Commit => COMMIT,
             Plan::OnCheck if message.0.is_multiple_of(2) => COMMIT,
@@ -294,7 +292,7 @@ async fn transaction_outcomes_survive_leader_kills() {
     })
     .await;
     eventually("every resolution is confirmed", ELECTION, async || {
-        let ended = applications.ended.lock().unpoisoned().len();
+        let ended = applications.ended.lock().len();
         if ended == ROUNDS * EACH { Ok(()) } else { Err(format!("{ended} ended")) }
     })
     .await;

@@ -55,12 +55,12 @@ async fn traffic(cluster: &mut Cluster) {
 /// A message in a queue beyond the read count, and a subscription.
 async fn queues(cluster: &Cluster) {
     cluster.topic("narrowed", 2).await;
-    let mut subscription = Subscription::default();
-    subscription.topic = "narrowed".into();
-    subscription.group = "subscribed".into();
-    let mut add = AddSubscriptionsRequest::default();
-    add.broker_name = "broker-a".into();
-    add.subscriptions = vec![subscription];
+    let subscription =
+        Subscription { topic: "narrowed".into(), group: "subscribed".into(), ..Default::default() };
+    let add = AddSubscriptionsRequest {
+        broker_name: "broker-a".into(),
+        subscriptions: vec![subscription],
+    };
     let added = cluster.nodes[0].rpc().admin().add_subscriptions(add).await.expect("a response");
     assert_eq!(added.into_inner().error, None);
     connect(cluster).await.ok(classic_send("narrowed", 1, "hidden")).await;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use gateway::http_endpoints::HttpEndpoints as _;
-use gateway::{Directory as _, LogLevel};
+use gateway_core::http_endpoints::HttpEndpoints as _;
+use gateway_core::{Directory as _, LogLevel};
 use proto::admin::admin_client::AdminClient;
 use raft::{Role, Runtimes};
 use tempfile::TempDir;

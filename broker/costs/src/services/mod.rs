@@ -137,7 +137,7 @@ async fn task_faults(alone: &MeteredBroker, crowded: &MeteredBroker) -> Vec<Stri
 /// Describes the admin RPCs and tasks that cost more beside other tenants than they declare.
 pub async fn service_faults() -> Vec<String> {
     // Each task has a runtime of its own.
-    gateway::listener::raise_open_file_limit();
+    gateway_core::listener::raise_open_file_limit();
     let mut alone = MeteredBroker::start().await;
     let mut crowded = MeteredBroker::start().await;
 

@@ -59,15 +59,18 @@ pub(super) async fn add(broker: &Broker, numbers: Range<u32>) -> Vec<String> {
 
 /// A topic with deduplication, whose first message a push consumer holds.
 fn plain_commands(name: &str) -> Vec<Command> {
-    let mut deduplication = Deduplication::default();
-    deduplication.key = "keys".to_owned();
-    deduplication.window_ms = 3_600_000;
-    deduplication.max_keys = 1000;
+    let deduplication = Deduplication {
+        key: "keys".to_owned(),
+        window_ms: 3_600_000,
+        max_keys: 1000,
+        ..Default::default()
+    };
 
     let config = config(2, 1);
-    let mut keys = TopicKeys::default();
-    keys.deduplication = Some(deduplication);
-    keys.placement = KeyPlacement::initial(writable_hosts(&config));
+    let keys = TopicKeys {
+        deduplication: Some(deduplication),
+        placement: KeyPlacement::initial(writable_hosts(&config)),
+    };
 
     let broker = config.placement[0].0.clone();
     let route = Route {
@@ -86,10 +89,12 @@ fn plain_commands(name: &str) -> Vec<Command> {
         attributes: None,
     };
 
-    let mut options = GroupOptions::default();
-    options.group = name.to_owned();
-    options.notify_disabled = true;
-    options.version = 1;
+    let mut options = GroupOptions {
+        group: name.to_owned(),
+        notify_disabled: true,
+        version: 1,
+        ..Default::default()
+    };
     let options = options.encode_to_vec().into();
 
     let mut message = message("");

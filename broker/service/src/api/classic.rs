@@ -12,7 +12,6 @@ use proto::classic::operations_server::Operations;
 use proto::classic::query::By;
 use proto::classic::request::Operation;
 use proto::classic::{self, Request, Response};
-use proto::hop::CARRIED_COMMIT;
 use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId, v2};
 
@@ -168,7 +167,7 @@ async fn run(
             let named = queue(request.queue.as_ref())?;
             let group = request.group.parse()?;
             let offset = QueueOffset(request.offset);
-            if request.rewind == CARRIED_COMMIT
+            if request.rewind() == classic::commit::Rewind::Carried
                 && broker.offsets.defer_commit(&group, &named, offset, &reader)
             {
                 return Ok(response);
@@ -198,7 +197,9 @@ async fn run(
             }
         }
         Operation::Query(request) => {
-            response.messages = broker.queries.classic_query(query(request)?, deadline).await?;
+            let search = search(&request);
+            let found = broker.queries.classic_query(query(request)?, search, deadline);
+            response.messages = found.await?;
         }
         Operation::SendBack(back) => {
             let group: ConsumerGroup = back.group.parse()?;
@@ -308,11 +309,20 @@ fn locks(broker: &Broker, wire: &classic::Locks) -> Result<QueueLocks, Error> {
     Ok(QueueLocks { group: wire.group.parse()?, client: wire.client_id.parse()?, queues })
 }
 
+fn search(wire: &classic::Query) -> Option<classic::Search> {
+    match wire.by.as_ref()? {
+        By::Key(key) => Some(classic::Search { text: key.clone(), ..Default::default() }),
+        By::Search(search) => Some(search.clone()),
+        By::MessageId(_) | By::Offset(_) => None,
+    }
+}
+
 fn query(wire: classic::Query) -> Result<Query, Error> {
     Ok(Query {
         topic: wire.topic.parse()?,
         question: match wire.by.ok_or(Error::Unsupported("this kind of query"))? {
             By::Key(key) => MessageQuery::Key(key),
+            By::Search(search) => MessageQuery::Key(search.text),
             By::MessageId(id) => MessageQuery::Id(id),
             By::Offset(offset) => MessageQuery::Offset(QueueId(wire.queue_id), QueueOffset(offset)),
         },

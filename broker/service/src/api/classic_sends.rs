@@ -36,8 +36,7 @@ pub(super) async fn store_batch(
     let destination = broker.send.find_destination(&queue, batch.create_queues, deadline).await?;
     let client = batch.client_id.parse::<ClientId>().ok();
     let sends = batch.sends.into_iter().map(|send| {
-        let mut wrapped = RoundSend::default();
-        wrapped.send = Some(send);
+        let wrapped = RoundSend { send: Some(send), ..Default::default() };
         (client.clone(), wrapped)
     });
     let queues = vec![QueueSends { destination, sends: sends.collect() }];
@@ -145,10 +144,9 @@ fn result_in_round(outcomes: Vec<SendOutcome>, ids: QueueIds) -> BatchResult {
     if outcomes.iter().all(is_worth_repeating) {
         return BatchResult::default();
     }
-    batch_result(outcomes, ids).unwrap_or_else(|error| {
-        let mut unfinished = BatchResult::default();
-        unfinished.maybe_stored = error.outcome() == ErrorOutcome::Unknown;
-        unfinished
+    batch_result(outcomes, ids).unwrap_or_else(|error| BatchResult {
+        maybe_stored: error.outcome() == ErrorOutcome::Unknown,
+        ..Default::default()
     })
 }
 

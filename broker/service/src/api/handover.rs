@@ -22,9 +22,9 @@ impl Handover for BrokerAdapter {
         let request = request.into_inner();
         self.leads(&request.broker_name).map_err(|error| refusal(&error))?;
         let progress = self.broker.handover.own_progress(&request.queries, deadline).await;
-        let mut response = GetProgressResponse::default();
-        response.progress = progress.map_err(|error| to_status(&error))?;
-        Ok(Response::new(response))
+        Ok(Response::new(GetProgressResponse {
+            progress: progress.map_err(|error| to_status(&error))?,
+        }))
     }
 
     async fn find_keys(

@@ -23,11 +23,12 @@ impl ReplicaReads for BrokerAdapter {
         }
         broker.replica.catch_up(deadline).await.map_err(|error| refusal(&leader_error(&error)))?;
         let status = broker.replica.group.status();
-        let mut response = ReadIndexResponse::default();
-        response.leader = status.node_id.0;
-        response.term = term.0;
-        response.index = status.applied.map_or(0, |index| index.0);
-        response.conflicts = broker.clients.classic.conflicts_since(request.conflicts_version);
+        let response = ReadIndexResponse {
+            leader: status.node_id.0,
+            term: term.0,
+            index: status.applied.map_or(0, |index| index.0),
+            conflicts: broker.clients.classic.conflicts_since(request.conflicts_version),
+        };
         broker.pull.add_served(request.served);
         broker.pull.add_traced_pulls(request.traced_pulls);
         if request.has_lost_traces {

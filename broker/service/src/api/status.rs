@@ -2,7 +2,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use gateway_core::LeaderError;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::v2::{self, Code};
 use proto::{InvalidMessage, NameKind};
 use tracing::error;

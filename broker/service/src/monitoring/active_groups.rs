@@ -1,10 +1,10 @@
 //! The consumer groups that have received messages lately.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
-use proto::{ConsumerGroup, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::ConsumerGroup;
 
 /// The last delivery to each consumer group. One that pulls and never commits, as in broadcasting,
 /// may be missing from the state without having been deleted.
@@ -13,7 +13,7 @@ pub struct ActiveGroups(Mutex<HashMap<ConsumerGroup, Instant>>);
 
 impl ActiveGroups {
     pub fn lock(&self) -> MutexGuard<'_, HashMap<ConsumerGroup, Instant>> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     pub(crate) fn delivered(&self, group: &ConsumerGroup) {

@@ -1,13 +1,14 @@
 //! The age and the failures of the continuous backup.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
-use proto::{Timestamp, internal::Unpoisoned};
+use proto::Timestamp;
 use raft::LogClock;
 use raftmq_backup::Status;
 
@@ -27,13 +28,13 @@ impl BackupMetrics {
     }
 
     pub fn set_leading(&self, leads: bool) {
-        *self.leading_since.lock().unpoisoned() = leads.then(|| self.clock.wall());
+        *self.leading_since.lock() = leads.then(|| self.clock.wall());
     }
 
     /// The time since the latest restore point, or since the backup began if it has none. `None` on
     /// a follower.
     fn age(&self) -> Option<Duration> {
-        let elected = (*self.leading_since.lock().unpoisoned())?;
+        let elected = (*self.leading_since.lock())?;
         let since = match (self.status.started(), self.status.error()) {
             (Some(started), _) => self.status.latest().unwrap_or(started),
             // The store cannot be read. Elections must not reset the age.

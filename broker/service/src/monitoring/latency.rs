@@ -1,11 +1,11 @@
 //! The latency of sends over the last minute, and the longest send and read, for `brokerStatus`.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use proto::{clock::millis, internal::Unpoisoned};
+use parking_lot::Mutex;
+use proto::clock::millis;
 
 use super::rates::MINUTE;
 
@@ -55,7 +55,7 @@ impl Latency {
 
     /// Call it every [`super::rates::TICK`].
     pub fn sample(&self) {
-        let mut samples = self.samples.lock().unpoisoned();
+        let mut samples = self.samples.lock();
         samples.push_back(self.counts());
         if samples.len() > MINUTE {
             samples.pop_front();
@@ -68,7 +68,7 @@ impl Latency {
 
     /// The entries of the runtime table.
     pub(crate) fn entries(&self) -> [(&'static str, String); 5] {
-        let samples = self.samples.lock().unpoisoned();
+        let samples = self.samples.lock();
         let mut counts = self.counts();
         for (count, before) in counts.iter_mut().zip(samples.front().into_iter().flatten()) {
             *count -= before;

@@ -1,9 +1,8 @@
 //! The outcome of this node's last registration with each NameServer.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 const REGISTERED: &str = "registered";
 
@@ -15,7 +14,7 @@ pub struct NameServerStates(Mutex<Table>);
 
 impl NameServerStates {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     pub fn responded(&self, address: &str, accepted: bool, certificate_expiry: Option<u64>) {

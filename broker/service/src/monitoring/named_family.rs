@@ -4,11 +4,12 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::hash::Hash;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::{MetricType, TypedMetric};
-use proto::{ConsumerGroup, Topic, internal::Unpoisoned};
+use proto::{ConsumerGroup, Topic};
 
 /// Decides by its names whether a series stays.
 pub(crate) type Keep<'a> = dyn FnMut(&Topic, Option<&ConsumerGroup>) -> bool + 'a;
@@ -37,15 +38,15 @@ impl<L: Named, M: Clone> NamedFamily<L, M> {
     }
 
     pub(super) fn get_or_create(&self, labels: &L) -> M {
-        if let Some(metric) = self.series.read().unpoisoned().get(labels) {
+        if let Some(metric) = self.series.read().get(labels) {
             return metric.clone();
         }
-        let mut series = self.series.write().unpoisoned();
+        let mut series = self.series.write();
         series.entry(labels.clone()).or_insert_with(self.create).clone()
     }
 
     pub(crate) fn retain(&self, keep: &mut Keep<'_>) {
-        self.series.write().unpoisoned().retain(|labels, _| {
+        self.series.write().retain(|labels, _| {
             let (topic, group) = labels.names();
             keep(topic, group)
         });
@@ -57,7 +58,7 @@ impl<L: Named + EncodeLabelSet, M: Clone + EncodeMetric + TypedMetric> EncodeMet
 {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
         // Copied, so that no request waits for the encoding.
-        let series = self.series.read().unpoisoned().clone();
+        let series = self.series.read().clone();
         series.iter().try_for_each(|(labels, metric)| metric.encode(encoder.encode_family(labels)?))
     }
 
@@ -66,6 +67,6 @@ impl<L: Named + EncodeLabelSet, M: Clone + EncodeMetric + TypedMetric> EncodeMet
     }
 
     fn is_empty(&self) -> bool {
-        self.series.read().unpoisoned().is_empty()
+        self.series.read().is_empty()
     }
 }

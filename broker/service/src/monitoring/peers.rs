@@ -1,12 +1,12 @@
 //! The round trip, the lag and the divergence of each peer.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-use proto::internal::Unpoisoned;
 use raft::{Group, NodeId};
 
 const METRICS: [(&str, &str); 4] = [
@@ -47,13 +47,13 @@ impl PeerGauges {
         let diverged = group.diverged_peers();
         let diverged =
             round_trips.iter().map(|(id, _)| (*id, diverged.contains(id).into())).collect();
-        *self.0.lock().unpoisoned() = [round_trips, entries, bytes, diverged];
+        *self.0.lock() = [round_trips, entries, bytes, diverged];
     }
 }
 
 impl Collector for PeerGauges {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        for ((name, help), series) in METRICS.iter().zip(&*self.0.lock().unpoisoned()) {
+        for ((name, help), series) in METRICS.iter().zip(&*self.0.lock()) {
             let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (peer, value) in series {
                 metric.encode_family(&[("peer", peer.0)])?.encode_gauge(value)?;

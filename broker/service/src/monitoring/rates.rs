@@ -2,10 +2,10 @@
 //! process counted them. `operations::traffic` has the broker group's counts.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Timestamp, Topic, clock::wall_now, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ConsumerGroup, Timestamp, Topic, clock::wall_now};
 
 use super::{label::count, named_family::Keep};
 use crate::machine::{Count, MAX_SERIES, Series};
@@ -134,7 +134,7 @@ impl Rates {
     }
 
     fn state(&self) -> MutexGuard<'_, RateState> {
-        self.state.lock().unpoisoned()
+        self.state.lock()
     }
 
     /// Adds a count to each of the series.

@@ -4,19 +4,18 @@
 use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::AtomicI64;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use commitlog::SyncStats;
+use parking_lot::Mutex;
 use prometheus_client::encoding::{EncodeLabelSet, text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
-use proto::{
-    ConsumerGroup, Timestamp, Topic, clock::millis, internal::Unpoisoned, v2::MessageType,
-};
+use proto::{ConsumerGroup, Timestamp, Topic, clock::millis, v2::MessageType};
 use raft::MaintenanceStats;
 
 use super::active_groups::ActiveGroups;
@@ -539,7 +538,7 @@ impl Metrics {
             counter.inc_by(more);
         }
         let mut page = String::new();
-        let registry = self.registry.lock().unpoisoned();
+        let registry = self.registry.lock();
         let storage =
             Storage { bytes: sample.log.end - sample.log.start, reserve_ms: sample.oldest_ms };
         text::encode_registry(&mut page, &registry)
@@ -552,7 +551,7 @@ impl Metrics {
     #[doc(hidden)]
     pub fn add_backup(&self, metrics: BackupMetrics) -> Arc<BackupMetrics> {
         let metrics = self.backup.get_or_init(|| Arc::new(metrics));
-        let mut registry = self.registry.lock().unpoisoned();
+        let mut registry = self.registry.lock();
         registry.register_collector(Box::new(Arc::clone(metrics)));
         Arc::clone(metrics)
     }
@@ -564,19 +563,19 @@ impl Metrics {
 
     #[doc(hidden)]
     pub fn add_tier(&self, metrics: Arc<TierMetrics>) {
-        self.registry.lock().unpoisoned().register_collector(Box::new(metrics));
+        self.registry.lock().register_collector(Box::new(metrics));
     }
 
     /// Adds the counters of the audit log, and the expiry of certificates.
     #[doc(hidden)]
     pub fn add_security(&self, security: &gateway_core::Security) {
         self.transport.get_or_init(|| security.transport().clone());
-        security.register_metrics(&mut self.registry.lock().unpoisoned());
+        security.register_metrics(&mut self.registry.lock());
     }
 
     #[doc(hidden)]
     pub fn add_capacity(&self, capacity: &gateway_core::capacity::Capacity) {
-        capacity.register_metrics(&mut self.registry.lock().unpoisoned());
+        capacity.register_metrics(&mut self.registry.lock());
     }
 }
 

@@ -1,18 +1,15 @@
 //! Counters and histograms under RocketMQ 5's metric names and labels.
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use gateway_core::internal::RequestLatencies;
+use parking_lot::Mutex;
 use prometheus_client::encoding::{EncodeLabelSet, text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
-use proto::{ConsumerGroup, Timestamp, Topic, internal::Unpoisoned, v2::MessageType};
+use proto::{ConsumerGroup, Timestamp, Topic, v2::MessageType};
 
 use super::detail::Detail;
 use super::gauges::{BrokerGroupStats, Storage, TypeStats};
@@ -284,7 +281,7 @@ impl Events {
         group_stats: Option<&BrokerGroupStats>,
         by_type: &TypeStats,
     ) -> fmt::Result {
-        let registry = self.registry.lock().unpoisoned();
+        let registry = self.registry.lock();
         text::encode_registry(page, &registry)?;
         text::encode_registry(page, &storage.registry(&self.base))?;
         match group_stats {

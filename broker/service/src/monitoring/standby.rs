@@ -1,15 +1,13 @@
 //! The lag of the standbys, and whether a failover has superseded this node.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-use proto::{
-    internal::Unpoisoned,
-    standby_rpc::{GetStatusResponse, Replica, Standing},
-};
+use proto::standby_rpc::{GetStatusResponse, Replica, Standing};
 
 /// The last status. A broker group without standbys has only `superseded`.
 #[derive(Debug, Default, Clone)]
@@ -23,13 +21,13 @@ impl StandbyGauges {
     }
 
     pub fn update(&self, status: GetStatusResponse) {
-        *self.0.lock().unpoisoned() = status;
+        *self.0.lock() = status;
     }
 }
 
 impl Collector for StandbyGauges {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let status = self.0.lock().unpoisoned();
+        let status = self.0.lock();
         let mut gauge = |name, help, value: f64| {
             encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)
         };

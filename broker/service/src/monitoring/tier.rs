@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::{MetricType, counter::Counter};
-use proto::internal::Unpoisoned;
 
 /// The activities that can fail, most fundamental first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +61,7 @@ pub(crate) struct TierTotals {
 
 impl TierMetrics {
     pub(crate) fn status(&self) -> MutexGuard<'_, TierStatus> {
-        self.status.lock().unpoisoned()
+        self.status.lock()
     }
 
     /// Records the result of an activity, and logs when it begins or ceases to fail.

@@ -11,11 +11,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use commitlog::Bug;
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::ErrorChain;
 use raft::NodeId;
 use tokio::sync::Notify;
 
@@ -99,12 +99,12 @@ impl Disk {
     }
 
     pub(super) fn set_eviction(&self, high: u64, reserve: u64) {
-        *self.eviction.lock().unpoisoned() = DiskSettings { high, reserve, ..self.settings };
+        *self.eviction.lock() = DiskSettings { high, reserve, ..self.settings };
     }
 
     /// Records the disk reports of all members, including this node.
     pub fn observe_replicas(&self, replicas: Vec<ReplicaDisk>) {
-        let mut logged = self.logged.lock().unpoisoned();
+        let mut logged = self.logged.lock();
         for ReplicaDisk { node, space, .. } in &replicas {
             let Some(space) = *space else { continue };
             let before = logged.insert(*node, self.usage_of(space));
@@ -123,7 +123,7 @@ impl Disk {
         }
         logged.retain(|node, _| replicas.iter().any(|replica| replica.node == *node));
         drop(logged);
-        *self.replicas.lock().unpoisoned() = replicas;
+        *self.replicas.lock() = replicas;
         if self.excess() > 0 {
             self.shortage.notify_one();
         }
@@ -159,7 +159,7 @@ impl Disk {
 
     /// Usage of the fullest disk among the replicas that have reported.
     pub fn fullest_percent(&self) -> u64 {
-        let replicas = self.replicas.lock().unpoisoned();
+        let replicas = self.replicas.lock();
         let used = replicas.iter().filter_map(|replica| replica.space);
         let fullest = used.map(Space::used_percent).max().unwrap_or(0);
         fullest.max(self.space().used_percent())
@@ -167,7 +167,7 @@ impl Disk {
 
     /// Number of replicas whose disk is above the `high` threshold.
     pub fn short_replicas(&self) -> u64 {
-        let replicas = self.replicas.lock().unpoisoned();
+        let replicas = self.replicas.lock();
         let spaces = replicas.iter().filter_map(|replica| replica.space);
         spaces.filter(|space| self.usage_of(*space) > Usage::Fine).count() as u64
     }
@@ -175,7 +175,7 @@ impl Disk {
     /// Whether no voter is full, or a majority reports space. With one voter down, a full one would
     /// soon block every command.
     fn majority_has_space(&self) -> bool {
-        let replicas = self.replicas.lock().unpoisoned();
+        let replicas = self.replicas.lock();
         let voters = replicas.iter().filter(|replica| replica.voter);
         let spaces = voters.clone().filter_map(|replica| replica.space);
         let full = spaces.clone().filter(|space| self.is_full_at(*space)).count();
@@ -188,7 +188,7 @@ impl Disk {
         if !self.is_full_at(self.space()) || !self.majority_has_space() {
             return Vec::new();
         }
-        let replicas = self.replicas.lock().unpoisoned();
+        let replicas = self.replicas.lock();
         let others = replicas.iter().filter(|replica| replica.voter && replica.node != own);
         let spaces = others.filter_map(|replica| Some((replica.space?, replica.node)));
         let mut able: Vec<_> = spaces.filter(|(space, _)| !self.is_full_at(*space)).collect();
@@ -197,7 +197,7 @@ impl Disk {
     }
 
     fn seen(&self) -> MutexGuard<'_, Space> {
-        self.seen.lock().unpoisoned()
+        self.seen.lock()
     }
 
     /// Records this node's current disk space.
@@ -234,7 +234,7 @@ impl Disk {
             self.usage_of(Space { free: space.free.saturating_sub(margin), ..space }) > Usage::Fine
         };
 
-        let replicas = self.replicas.lock().unpoisoned().clone();
+        let replicas = self.replicas.lock().clone();
         let voters = replicas.iter().filter(|replica| replica.voter);
         let near = voters.clone().filter(|replica| replica.space.is_some_and(is_near)).count();
         self.is_full() || near > voters.count() / 2
@@ -252,7 +252,7 @@ impl Disk {
     /// Bytes to free until no majority of the voters is short of space. Until the voters are known,
     /// this node's own disk counts.
     pub fn excess(&self) -> u64 {
-        let replicas = self.replicas.lock().unpoisoned();
+        let replicas = self.replicas.lock();
         let voters = replicas.iter().filter(|replica| replica.voter);
         let excess = |replica: &ReplicaDisk| replica.space.map_or(0, |space| self.excess_of(space));
         let mut excesses: Vec<u64> = voters.map(excess).collect();
@@ -261,7 +261,7 @@ impl Disk {
     }
 
     pub(crate) fn excess_of(&self, space: Space) -> u64 {
-        let DiskSettings { high, reserve, .. } = *self.eviction.lock().unpoisoned();
+        let DiskSettings { high, reserve, .. } = *self.eviction.lock();
         let min_free = space.total / 100 * 100_u64.saturating_sub(high);
         min_free.min(reserve).saturating_sub(space.free)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::admin::Pending;
-use proto::internal::Cause;
+use proto::legacy::refusal::Cause;
 use proto::{
     BrokerName, InvalidFilter, InvalidMessage, InvalidName, InvalidRecallHandle,
     InvalidReceiptHandle, InvalidTransactionId, Topic,

@@ -4,10 +4,10 @@
 
 use std::collections::HashMap;
 use std::fmt::Display;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Topic, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ConsumerGroup, Topic};
 
 use crate::monitoring::guards::Guard;
 
@@ -89,7 +89,7 @@ struct Table {
 
 impl Incidents {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     /// If a log line is due, returns the number of occurrences since the last one.

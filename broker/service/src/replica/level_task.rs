@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tracing::{debug, info};
 
 use super::Replica;

@@ -4,10 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::{
-    internal::Unpoisoned,
-    units::{format_size, parse_size},
-};
+use proto::units::{format_size, parse_size};
 use tracing::{info, warn};
 
 use super::deletion_limits::{Decision, LimitsInForce};
@@ -26,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 impl Replica {
     /// The settings currently in effect.
     pub fn tunables(&self) -> Arc<Tunables> {
-        Arc::clone(&self.tunables.read().unpoisoned())
+        Arc::clone(&self.tunables.read())
     }
 
     /// Applies changes of the live settings and of the recorded limits. Runs until dropped.
@@ -87,7 +84,7 @@ impl Replica {
             limits.get(DeletionLimit::DiskHigh),
             limits.get(DeletionLimit::DiskReserve),
         );
-        *self.tunables.write().unpoisoned() = Arc::new(Tunables {
+        *self.tunables.write() = Arc::new(Tunables {
             retention: limits.retention(),
             transactions: limits.transactions(),
             ..tunables(&effective.config)

@@ -41,11 +41,12 @@ pub(crate) use tunables::RetentionSettings;
 pub use view::log::View;
 pub(crate) use view::retention::Head;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use gateway_core::capacity::Capacity;
+use parking_lot::RwLock;
 use proto::{BrokerName, Topic};
 use raft::{Group, Role};
 use tokio::sync::{Semaphore, watch};

@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use std::time::Instant;
 
 use futures::future::BoxFuture;
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::info;
 
@@ -58,7 +58,7 @@ impl NameServers {
 
     /// The addresses of this node's own settings, as of its start or its last reload.
     pub fn own(&self) -> Vec<String> {
-        self.own.lock().unpoisoned().addresses.clone()
+        self.own.lock().addresses.clone()
     }
 
     pub(super) fn apply(&self, live: &LiveSettings) {
@@ -73,7 +73,7 @@ impl NameServers {
 
     /// Fills in the setting's value and origin for `getBrokerConfig`.
     pub(super) fn describe(&self, entry: &mut Entry, live: &LiveSettings) {
-        let own = self.own.lock().unpoisoned().clone();
+        let own = self.own.lock().clone();
         let list = override_for(&own.addresses, live).map_or(own, NameServerList::replicated);
         entry.value = list.addresses.join(",");
         entry.origin = list.origin;
@@ -117,7 +117,7 @@ impl Replica {
             None => self.name_servers.check(&reloaded.addresses).await?,
         }
 
-        *self.name_servers.own.lock().unpoisoned() = reloaded;
+        *self.name_servers.own.lock() = reloaded;
         self.apply_settings();
         Ok(())
     }

@@ -2,10 +2,10 @@
 //! committed before it began. All pulls that arrived before then share it.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Topic, hop_rpc::Conflicts, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ConsumerGroup, Topic, hop_rpc::Conflicts};
 use tokio::{sync::Notify, time::timeout_at};
 
 use crate::settings::Reads;
@@ -59,7 +59,7 @@ impl ReplicaReads {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unpoisoned()
+        self.state.lock()
     }
 
     pub(super) fn set_mode(&self, mode: Reads) {

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
+use proto::queues::is_internal;
 use proto::{Timestamp, Topic};
-use proto::{internal::Unpoisoned, queues::is_internal};
 use tokio::sync::{Notify, watch};
 
 use crate::machine::base::trace::Event;
@@ -76,7 +76,7 @@ impl Pending {
 
 impl TraceBuffer {
     fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unpoisoned()
+        self.pending.lock()
     }
 
     pub(crate) fn is_leading(&self) -> bool {

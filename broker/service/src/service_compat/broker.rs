@@ -1,7 +1,8 @@
 //! The released methods of `Broker` and `View`, which call those of the features.
 
+use parking_lot::MutexGuard;
 use std::ops::Range;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_state::forward;

@@ -11,7 +11,7 @@ use super::subcommands::{Inspect, Restore};
 /// A RocketMQ-compatible broker that stores messages in a Raft log.
 #[derive(Debug, Clone, Default, Parser)]
 #[command(name = "broker", max_term_width = 100)]
-#[command(version = proto::internal::build_info::version_text())]
+#[command(version = proto::build_info::version_text())]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct Args {
     /// Run a single node for development: it is its own access point, and creates topics on first

@@ -126,10 +126,12 @@ impl Tier {
         error: &Error,
         blocks: &[BlockInfo],
     ) -> DamagedObject {
-        let mut damage = DamagedObject::default();
-        damage.name = format!("{}/{}", self.broker_name, ObjectName::of(object));
-        damage.problem = error.to_string();
-        damage.is_unavailable = !error.is_damage();
+        let mut damage = DamagedObject {
+            name: format!("{}/{}", self.broker_name, ObjectName::of(object)),
+            problem: error.to_string(),
+            is_unavailable: !error.is_damage(),
+            ..Default::default()
+        };
         // A missing object takes all its messages along, whichever were being read.
         let all =
             matches!(error, Error::Missing { .. }).then(|| Index::lost(&object.record).blocks);
@@ -137,10 +139,11 @@ impl Tier {
         for run in
             blocks.chunk_by(|a, b| a.queue == b.queue && a.offsets().end == b.offsets().start)
         {
-            let mut range = OffsetRange::default();
-            range.queue_id = run[0].queue;
-            range.first_offset = run[0].offsets().start.0;
-            range.last_offset = run[run.len() - 1].offsets().end.0 - 1;
+            let range = OffsetRange {
+                queue_id: run[0].queue,
+                first_offset: run[0].offsets().start.0,
+                last_offset: run[run.len() - 1].offsets().end.0 - 1,
+            };
             damage.ranges.push(range);
         }
         damage.skipped = error.is_damage() && object.record.has_skipped(&damage.ranges);

@@ -20,13 +20,14 @@ pub(crate) mod search;
 mod upload_rate;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures::FutureExt;
+use parking_lot::{Mutex, MutexGuard};
+use proto::Timestamp;
 use proto::admin::DamagedObject;
 use proto::clock::millis;
-use proto::{Timestamp, internal::Unpoisoned};
 use raftmq_backup::{Store, StoreUrl};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
@@ -213,5 +214,5 @@ impl Tier {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unpoisoned()
+    mutex.lock()
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use proto::internal::TokenBucket;
+use proto::TokenBucket;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 

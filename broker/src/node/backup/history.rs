@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use futures::future::join_all;
-use gateway::{AdminFanout, Directory, RemoteDirectory};
+use gateway_core::{AdminFanout, Directory, RemoteDirectory};
+use proto::ErrorChain;
 use proto::admin::admin_server::Admin;
 use proto::admin::{
     self, ListQueueConfigsRequest, ListTopicsRequest, TopicInfo, UpdateTopicRequest,
 };
 use proto::clock::wall_now;
-use proto::internal::ErrorChain;
 use proto::operator::{OperatorSecret, TOKEN_HEADER};
 use proto::{Timestamp, Topic, queues};
 use tonic::Request;

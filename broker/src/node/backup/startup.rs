@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use raft::{EmptyNode, NodeId, StagedRestore};
 use raftmq_backup::{Store, StoreUrl};
 use tokio::sync::oneshot;

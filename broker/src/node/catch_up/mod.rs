@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use futures::{StreamExt as _, stream};
-use gateway::{AdminFanout, Directory, RemoteDirectory};
+use gateway_core::{AdminFanout, Directory, RemoteDirectory};
+use proto::ErrorChain;
 use proto::admin::{ListSpecsRequest, SpecParts};
-use proto::internal::ErrorChain;
-use proto::internal::spec::{Catalog, StoredGroup, StoredTopic};
 use proto::lite::TopicAttributes;
+use proto::spec::{Catalog, StoredGroup, StoredTopic};
 use proto::{BrokerName, Topic, queues};
 use tracing::{debug, warn};
 
@@ -99,9 +99,8 @@ impl Task {
             *peer = Peer { own_level, ..Peer::default() };
         }
 
-        let mut request = ListSpecsRequest::default();
-        request.all_topics = true;
-        request.all_groups = true;
+        let mut request =
+            ListSpecsRequest { all_topics: true, all_groups: true, ..Default::default() };
         let everything = request.clone();
         request.placed_on = self.broker.name().to_string();
         request.known_stamp = peer.stamp;

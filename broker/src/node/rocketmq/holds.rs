@@ -101,8 +101,7 @@ async fn release(broker: &Broker, topic: &Topic, hold: Hold) -> Result<()> {
         // The routes may be half changed, which the next command completes.
         stage => stage,
     });
-    let mut options = TopicOptions::default();
-    options.migration = Some(record);
+    let options = TopicOptions { migration: Some(record), ..Default::default() };
     let TopicConfig { queues, permission, accepts, placement, version } = config;
     // With the next version, this is refused if a renewal comes first.
     let version = version.saturating_add(1);

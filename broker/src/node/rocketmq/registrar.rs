@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use proto::ErrorChain;
 use proto::clock::wall_now;
-use proto::internal::ErrorChain;
 use proto::remoting::Frame;
 use proto::remoting::client::{Connection, Error};
 use proto::remoting::routes::{CLUSTER_SUFFIX, ClusterInfo};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use gateway::directory::RemoteDirectoryConfig;
-use gateway::internal::HandoverClient;
-use gateway::{AdminFanout, Gateway, RemoteDirectory};
+use gateway_core::directory::RemoteDirectoryConfig;
+use gateway_core::internal::HandoverClient;
+use gateway_core::{AdminFanout, Gateway, RemoteDirectory};
 
 use super::environment::Environment;
 use super::replica::StartedReplica;
@@ -76,12 +76,12 @@ impl AccessPoint {
     }
 }
 
-fn gateway_config(config: &Config, advertised: String, boot_id: u64) -> gateway::Config {
-    let mut gateway = gateway::Config::new(advertised, boot_id);
+fn gateway_config(config: &Config, advertised: String, boot_id: u64) -> gateway_core::Config {
+    let mut gateway = gateway_core::Config::new(advertised, boot_id);
     gateway.route_mode = match config.route.mode {
-        RouteMode::AccessPoint => gateway::RouteMode::AccessPoint,
-        RouteMode::Split => gateway::RouteMode::Split,
-        RouteMode::Direct => gateway::RouteMode::Direct,
+        RouteMode::AccessPoint => gateway_core::RouteMode::AccessPoint,
+        RouteMode::Split => gateway_core::RouteMode::Split,
+        RouteMode::Direct => gateway_core::RouteMode::Direct,
     };
     gateway.clients_max = config.limits.clients;
     gateway

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use gateway::http_endpoints::HttpEndpoints;
-use gateway::internal::SuccessionClient;
-use gateway::{AdminFanout, otlp};
+use gateway_core::http_endpoints::HttpEndpoints;
+use gateway_core::internal::SuccessionClient;
+use gateway_core::{AdminFanout, otlp};
 use tokio::task::JoinSet;
 
 use super::access_point::AccessPoint;

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt;
-use gateway::http_endpoints::{self, HttpEndpoints};
-use gateway::internal::{reload_with_settings, supervisor};
-use gateway::{Security, SecurityError};
+use gateway_core::http_endpoints::{self, HttpEndpoints};
+use gateway_core::internal::{reload_with_settings, supervisor};
+use gateway_core::{Security, SecurityError};
 use proto::operator::OperatorSecret;
 use proto::users::Record;
 use raft::Startup;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use gateway::{SecurityError, listener, transport::TransportError};
+use gateway_core::{SecurityError, listener, transport::TransportError};
 use proto::operator::SecretError;
 
 use crate::{store, store::data_dir::DataDirError};

@@ -8,7 +8,7 @@ use crate::settings::Config;
 
 async fn bind(key: &'static str, address: &str) -> Result<TcpListener, ServerError> {
     let failed = |source| ServerError::Listen { key, address: address.to_owned(), source };
-    gateway::listener::bind(address).await.map_err(failed)
+    gateway_core::listener::bind(address).await.map_err(failed)
 }
 
 /// If the port that `--dev` chose is taken, any free one will do.

@@ -30,8 +30,8 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use futures::{FutureExt, future::BoxFuture};
-use gateway::LogLevel;
-use gateway::internal::SilentPorts;
+use gateway_core::LogLevel;
+use gateway_core::internal::SilentPorts;
 use proto::wire;
 use raft::Runtimes;
 use tokio::sync::watch;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use gateway::http_endpoints::HttpEndpoints;
-use gateway::internal::measure_requests;
-use gateway::remoting::Remoting;
-use gateway::server::Services;
-use gateway::{AdminFanout, AdminSwitch, LogLevel, Protected};
+use gateway_core::http_endpoints::HttpEndpoints;
+use gateway_core::server::Services;
+use gateway_core::{AdminFanout, AdminSwitch, LogLevel, Protected};
+use gateway_remoting::Remoting;
+use gateway_remoting::measure_requests;
 use proto::backup_rpc::backup_server::BackupServer;
 use proto::classic::operations_server::OperationsServer;
 use proto::hop_rpc::classic_pulls_server::ClassicPullsServer;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::sync::watch;
 use tracing::warn;
 

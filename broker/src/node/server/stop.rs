@@ -11,9 +11,9 @@
 use std::sync::Weak;
 use std::time::{Duration, Instant};
 
-use gateway::internal::supervisor::{self, Readiness};
-use gateway::internal::{classic_connections, mute_library};
-use proto::internal::ErrorChain;
+use gateway_core::internal::supervisor::{self, Readiness};
+use gateway_core::internal::{classic_connections, mute_library};
+use proto::ErrorChain;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until, timeout, timeout_at};
 use tracing::{info, warn};

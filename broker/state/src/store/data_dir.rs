@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use proto::internal::replace_file;
+use proto::replace_file;
 
 /// A locked data directory. The kernel releases the lock when the process exits.
 #[derive(Debug)]

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
 
 use bytes::{Buf as _, BufMut as _, TryGetError};
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::kv::{Batch, CheckpointVisitor, Durable, Edit, Error, Family, Kv, ScanVisitor};
 
@@ -48,7 +47,7 @@ impl Memory {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unpoisoned()
+        self.inner.lock()
     }
 }
 

@@ -15,7 +15,7 @@ use proto::backup::{
     LOG, MANIFEST, STATE, decode_manifest, encode_manifest, segment_name, state_name,
 };
 use proto::backup_rpc::{Manifest, Part, Segment};
-use proto::internal::replace_file;
+use proto::replace_file;
 
 use crate::failure::Failure;
 

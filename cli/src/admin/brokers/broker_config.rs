@@ -134,10 +134,9 @@ impl Update {
         let settings: Vec<_> = brokers.iter().map(setting).collect();
         let limit = retention::describe_setting(&self.key, self.value.as_deref());
         if let Some(limit) = &limit {
-            let request = |setting: &LiveSetting| {
-                let mut request = PreviewRetentionRequest::default();
-                request.setting = Some(setting.clone());
-                request
+            let request = |setting: &LiveSetting| PreviewRetentionRequest {
+                setting: Some(setting.clone()),
+                ..Default::default()
             };
             let preview = Preview::of(session, settings.iter().map(request).collect()).await;
             preview.confirm(limit, "updateBrokerConfig with a higher value", &self.confirmation)?;

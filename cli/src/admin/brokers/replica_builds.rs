@@ -7,7 +7,7 @@ use proto::{
         BuildInfo, DescribeReplicasRequest, ReplicaComparison, ReplicaDifference, ReplicaInfo,
         UnreachedAddress,
     },
-    internal::differences,
+    differences,
 };
 use serde_json::{Value, json};
 use tonic::{Code, Status};

@@ -112,8 +112,7 @@ pub(crate) async fn pending(session: &Session, broker: &str) -> Result<Vec<Pendi
 }
 
 async fn list_pending(session: &Session, broker: &str) -> Result<ListPendingResponse, Failure> {
-    let mut request = ListPendingRequest::default();
-    request.broker_name = broker.to_owned();
+    let request = ListPendingRequest { broker_name: broker.to_owned() };
     let mut response =
         session.call(request, |mut c, r| async move { c.list_pending(r).await }).await?;
     Failure::of(response.error.take())?;

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail};
 use proto::admin::ExponentialBackoff;
 use serde::Deserialize;
 
-pub(crate) use proto::internal::spec::DEFAULT_BACKOFF_MS as DEFAULT_MS;
+pub(crate) use proto::spec::DEFAULT_BACKOFF_MS as DEFAULT_MS;
 
 /// Maximum number of delays in a policy.
 const MAX_STEPS: usize = 64;

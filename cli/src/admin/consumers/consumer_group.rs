@@ -10,8 +10,8 @@ use proto::{
         GroupConfig, GroupProgressRequest, GroupSpec, LimitedKind, ListGroupsRequest,
         QueueProgress, RetryBackoff, change_request::Change,
     },
-    internal::lite::AllGroupAttributes,
-    internal::spec::attribute_changes,
+    lite::AllGroupAttributes,
+    spec::attribute_changes,
 };
 use serde_json::{Value, json};
 
@@ -111,12 +111,14 @@ impl Update {
     }
 
     fn change(&self, is_new: bool) -> Result<GroupSpec> {
-        let mut change = GroupSpec::default();
-        change.group = self.group.to_string();
-        change.enabled = self.enabled;
-        // A new group gets stored settings, which tell it from one that a consumer created on use.
-        change.fifo = self.orderly.or(is_new.then_some(false));
-        change.max_attempts = self.retries.map(|retries| retries.saturating_add(1));
+        let mut change = GroupSpec {
+            group: self.group.to_string(),
+            enabled: self.enabled,
+            // A new group gets stored settings, which tell it from one that a consumer created on use.
+            fifo: self.orderly.or(is_new.then_some(false)),
+            max_attempts: self.retries.map(|retries| retries.saturating_add(1)),
+            ..Default::default()
+        };
         if let Some(json) = &self.retry_policy {
             let policy = change.backoff.insert(RetryBackoff::default());
             (policy.steps_ms, policy.exponential) = backoff::parse(json)?;
@@ -301,8 +303,7 @@ mod tests {
 
     #[test]
     fn a_change_has_only_what_is_given() {
-        let mut expected = GroupSpec::default();
-        expected.group = "g".to_owned();
+        let mut expected = GroupSpec { group: "g".to_owned(), ..Default::default() };
         assert_eq!(update("-g g -m true").change(false).unwrap(), expected);
         expected.fifo = Some(false);
         expected.max_attempts = Some(5);

@@ -48,11 +48,8 @@ pub(crate) async fn delete_settings(
     session: &Session,
     group: &ConsumerGroup,
 ) -> Result<(), Failure> {
-    let mut options = GroupOptions::default();
-    options.group = group.to_string();
-    options.deleted = true;
-    let mut request = PutGroupOptionsRequest::default();
-    request.options = Some(options);
+    let options = GroupOptions { group: group.to_string(), deleted: true, ..Default::default() };
+    let request = PutGroupOptionsRequest { options: Some(options) };
     let response =
         session.call(request, |mut c, r| async move { c.put_group_options(r).await }).await?;
     Failure::of(response.error)

@@ -77,9 +77,7 @@ impl Release {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let Self { topic, group, confirmation } = self;
         confirmation.get(&format!("let {group} get messages of {topic} before earlier ones"))?;
-        let mut request = ReleaseHandoverRequest::default();
-        request.topic = topic.to_string();
-        request.group = group.to_string();
+        let request = ReleaseHandoverRequest { topic: topic.to_string(), group: group.to_string() };
         let response =
             session.call(request, |mut c, r| async move { c.release_handover(r).await }).await?;
         let released = response.released;
@@ -118,9 +116,10 @@ async fn list(
     topic: Option<&Topic>,
     group: Option<&ConsumerGroup>,
 ) -> Result<ListHandoversResponse, Failure> {
-    let mut request = ListHandoversRequest::default();
-    request.topic = topic.map(Topic::to_string).unwrap_or_default();
-    request.group = group.map(ConsumerGroup::to_string).unwrap_or_default();
+    let request = ListHandoversRequest {
+        topic: topic.map(Topic::to_string).unwrap_or_default(),
+        group: group.map(ConsumerGroup::to_string).unwrap_or_default(),
+    };
     let call =
         session.call(request, |mut c, r| async move { if_served(c.list_handovers(r).await) });
     let Some(mut listed) = call.await? else {

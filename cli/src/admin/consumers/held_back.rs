@@ -105,8 +105,7 @@ async fn read(
     queue: &QueueProgress,
     budget: &mut u64,
 ) -> Result<Vec<StoredMessage>, Failure> {
-    let mut request = ScanMessagesRequest::default();
-    request.oldest_first = true;
+    let mut request = ScanMessagesRequest { oldest_first: true, ..Default::default() };
     let query = request.query.get_or_insert_default();
     query.topic.clone_from(&queue.topic);
     query.broker_name.clone_from(&queue.broker_name);

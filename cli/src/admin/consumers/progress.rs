@@ -192,9 +192,8 @@ pub(in crate::admin) async fn has_obstacles(session: &Session, group: &ConsumerG
 
 /// The consumer group on each broker group. An earlier release has none.
 async fn group_stats(session: &Session, group: &ConsumerGroup) -> Result<Vec<GroupStats>, Failure> {
-    let mut request = ListStatsRequest::default();
-    request.group = group.to_string();
-    request.with_groups = true;
+    let request =
+        ListStatsRequest { group: group.to_string(), with_groups: true, ..Default::default() };
 
     let call = session.call(request, |mut c, r| async move { if_served(c.list_stats(r).await) });
     let stats = call.await?.unwrap_or_default();

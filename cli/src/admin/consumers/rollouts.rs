@@ -29,9 +29,7 @@ impl Release {
             "let each member of {group} skip the messages of {topic} that only others want"
         ))?;
 
-        let mut request = ReleaseRolloutRequest::default();
-        request.topic = topic.to_string();
-        request.group = group.to_string();
+        let request = ReleaseRolloutRequest { topic: topic.to_string(), group: group.to_string() };
         let response =
             session.call(request, |mut c, r| async move { c.release_rollout(r).await }).await?;
 

@@ -151,9 +151,11 @@ impl ById {
         }
         topics.retain(|name| name.parse().is_ok_and(|topic| !is_internal(&topic)));
 
-        let mut selector = QueryTracesRequest::default();
-        selector.message_id = self.id.clone().unwrap_or_default();
-        selector.key = self.key.clone().unwrap_or_default();
+        let selector = QueryTracesRequest {
+            message_id: self.id.clone().unwrap_or_default(),
+            key: self.key.clone().unwrap_or_default(),
+            ..Default::default()
+        };
         let mut timelines = Timelines::read(session, topics, &selector).await;
 
         if self.times.is_given() {

@@ -7,11 +7,11 @@ use std::{
 
 use anyhow::{Result, bail};
 use clap::Args;
-use proto::internal::trace::TOOL_CLIENT_PREFIX;
+use proto::trace::TOOL_CLIENT_PREFIX;
 use proto::{
     ConsumerGroup, TagFilter, Topic,
     admin::{QueryMessagesRequest, QueuePlace, query_messages_request::By},
-    internal::Cause,
+    legacy::refusal::Cause,
 };
 use raftmq_client::{
     ClientConfig, FilterExpression, InitialOffset, MessageQueue, MessageView, PullConsumer,

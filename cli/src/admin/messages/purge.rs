@@ -5,7 +5,7 @@ use clap::Args;
 use proto::{
     ConsumerGroup, Topic,
     admin::{PurgeMessagesRequest, PurgeMessagesResponse},
-    internal::Cause,
+    legacy::refusal::Cause,
 };
 use serde_json::json;
 
@@ -87,10 +87,11 @@ impl Discard {
 
 impl Options {
     async fn purge(&self, session: &Session, topic: &Topic, end: TimeArg) -> Result<Report> {
-        let mut request = PurgeMessagesRequest::default();
-        request.topic = topic.to_string();
-        request.before_ms = end.timestamp().0;
-        request.dry_run = true;
+        let request = PurgeMessagesRequest {
+            topic: topic.to_string(),
+            before_ms: end.timestamp().0,
+            dry_run: true,
+        };
         let counted = call(session, request.clone()).await?;
         Failure::of(counted.error)?;
         let what = |messages: u64, unread: u64| {

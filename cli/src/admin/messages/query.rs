@@ -9,7 +9,7 @@ use proto::{
         QueuePlace, ScanMessagesRequest, StoredMessage,
         query_messages_request::{By, Reading},
     },
-    internal::Cause,
+    legacy::refusal::Cause,
 };
 use serde_json::{Value, json};
 
@@ -266,8 +266,8 @@ impl Print {
 
     fn to_tail<'a>(&'a self, session: &'a Session, as_json: bool) -> Tail<'a> {
         let times = self.range.times.request();
-        let mut filters = ScanMessagesRequest::default();
-        filters.sql = self.sql.clone().unwrap_or_default();
+        let mut filters =
+            ScanMessagesRequest { sql: self.sql.clone().unwrap_or_default(), ..Default::default() };
 
         let query = filters.query.get_or_insert_default();
         query.topic = self.topic.to_string();

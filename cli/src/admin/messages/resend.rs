@@ -42,8 +42,8 @@ impl Resend {
         let stored = self.find(session).await?;
         let error = if topic.is_dead_letters() {
             ensure!(*topic == dead_letter_topic(group), "{topic} has no dead letters of {group}");
-            let mut request = ResendDeadLettersRequest::default();
-            request.group = group.to_string();
+            let mut request =
+                ResendDeadLettersRequest { group: group.to_string(), ..Default::default() };
             request.broker_name.clone_from(&stored.broker_name);
             request.offsets = vec![stored.offset];
             let call =
@@ -53,9 +53,11 @@ impl Resend {
             ensure!(resent.count > 0 || resent.error.is_some(), Failure::Rejected(why.into()));
             resent.error
         } else {
-            let mut request = ResendMessageRequest::default();
-            request.group = group.to_string();
-            request.topic = topic.to_string();
+            let mut request = ResendMessageRequest {
+                group: group.to_string(),
+                topic: topic.to_string(),
+                ..Default::default()
+            };
             request.broker_name.clone_from(&stored.broker_name);
             request.queue_id = stored.queue_id;
             request.offset = stored.offset;

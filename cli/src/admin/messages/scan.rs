@@ -5,7 +5,7 @@ use proto::{
     BrokerName, ConsumerGroup, Topic,
     admin::{BrowseMessagesRequest, BrowsedMessage, ScanMessagesRequest, ScanMessagesResponse},
     filter::Expression,
-    internal::Cause,
+    legacy::refusal::Cause,
 };
 
 use crate::{
@@ -45,10 +45,12 @@ impl<'a> Scan<'a> {
         query: BrowseMessagesRequest,
         sql: Option<String>,
     ) -> Result<Self, Failure> {
-        let mut template = ScanMessagesRequest::default();
-        template.query = Some(query.clone());
-        template.oldest_first = true;
-        template.sql = sql.unwrap_or_default();
+        let template = ScanMessagesRequest {
+            query: Some(query.clone()),
+            oldest_first: true,
+            sql: sql.unwrap_or_default(),
+            ..Default::default()
+        };
         let mut scan =
             Self { session, request: None, template, queues: Vec::new(), marks_copies: true };
         match scan.bounded(query.clone()).await {

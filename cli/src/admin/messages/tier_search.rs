@@ -1,7 +1,7 @@
 //! Continues a query by id or key through all tiered objects of its time range.
 
 use proto::admin::{QueryMessagesRequest, QueryMessagesResponse, SearchTierRequest, StoredMessage};
-use proto::internal::Cause;
+use proto::legacy::refusal::Cause;
 
 use crate::{
     admin::{session::Session, topics::lookup, ui::progress},
@@ -44,9 +44,13 @@ impl Found {
         let counter = progress::counter("objects searched");
         let mut has_more = false;
         for host in info.placement {
-            let mut request = SearchTierRequest::default();
-            request.query =
-                Some(QueryMessagesRequest { broker_name: host.broker_name, ..query.clone() });
+            let mut request = SearchTierRequest {
+                query: Some(QueryMessagesRequest {
+                    broker_name: host.broker_name,
+                    ..query.clone()
+                }),
+                ..Default::default()
+            };
             let mut matches = 0;
             loop {
                 let call =

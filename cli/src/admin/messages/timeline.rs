@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures::{StreamExt, stream};
 use proto::{
     admin::{QueryTracesRequest, QueryTracesResponse, TraceEvent},
-    internal::trace,
+    trace,
 };
 use serde_json::{Map, Value, json};
 

@@ -91,9 +91,11 @@ impl List {
         }
         let mut messages = Messages::new();
         for (broker, places) in by_broker {
-            let mut request = ReadPendingRequest::default();
-            request.topic = self.topic.to_string();
-            request.broker_name = broker.to_string();
+            let mut request = ReadPendingRequest {
+                topic: self.topic.to_string(),
+                broker_name: broker.to_string(),
+                ..Default::default()
+            };
             request.timers.clone_from(&places);
             request.max_body_bytes = if timers.len() > 1 { pending::LISTED_BYTES } else { 0 };
             let keys = places.iter().map(|place| (broker.clone(), place.number));

@@ -5,7 +5,7 @@ use proto::admin::{
     TrackMessageRequest, TrackRetriesRequest, TrackRetriesResponse, message_track::State,
     retry_track,
 };
-use proto::internal::trace::{self, Passage};
+use proto::trace::{self, Passage};
 use serde_json::{Value, json};
 use tonic::{Code, Response};
 
@@ -34,11 +34,12 @@ pub(super) async fn read(
     let broker_name = stored.broker_name.clone();
     let queue_id = stored.queue_id;
     let offset = stored.offset;
-    let mut retries = TrackRetriesRequest::default();
-    retries.topic = topic.clone();
-    retries.broker_name = broker_name.clone();
-    retries.queue_id = queue_id;
-    retries.offset = offset;
+    let mut retries = TrackRetriesRequest {
+        topic: topic.clone(),
+        broker_name: broker_name.clone(),
+        queue_id,
+        offset,
+    };
     let request = TrackMessageRequest { topic, broker_name, queue_id, offset };
     let found = session.call(request, |mut c, r| async move { c.track_message(r).await }).await?;
     Failure::of(found.error)?;

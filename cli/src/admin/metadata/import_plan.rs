@@ -8,8 +8,8 @@ use proto::{
         GroupConfig, GroupSpec, LimitedKind, TopicConfig, TopicHost, TopicInfo, TopicSpec,
         change_request::Change,
     },
-    internal::spec::{StoredGroup, differences, group_change, group_settings},
     lite::{AttributeMap, TopicAttributes},
+    spec::{StoredGroup, differences, group_change, group_settings},
 };
 
 use super::{

@@ -4,9 +4,8 @@ use anyhow::{Context, Result, bail, ensure};
 use proto::{
     ClientId, ConsumerGroup, Topic,
     admin::{Deduplication, GroupConfig, LimitedKind, Placement, Quota, TopicConfig},
-    internal::lite::AllGroupAttributes,
-    internal::placement::DedupRule,
-    lite::{AttributeMap, TopicAttributes},
+    lite::{AllGroupAttributes, AttributeMap, TopicAttributes},
+    placement::DedupRule,
     v2::Permission,
 };
 use serde::Deserialize;
@@ -144,11 +143,13 @@ impl Metadata {
         self.add_attributes(LimitedKind::Topic, &name, values);
         if let Some(DedupEntry { key, window_ms, max_keys, refuse_conflicts }) = entry.dedup {
             DedupRule::parse(&key)?;
-            let mut settings = Deduplication::default();
-            settings.key = key;
-            settings.window_ms = window_ms;
-            settings.max_keys = max_keys;
-            settings.refuses_conflicts = refuse_conflicts;
+            let settings = Deduplication {
+                key,
+                window_ms,
+                max_keys,
+                refuses_conflicts: refuse_conflicts,
+                ..Default::default()
+            };
             self.deduplication.insert(name.clone(), settings);
         }
         let config = TopicConfig { topic: name, queues, permission: permission.into(), accepts };

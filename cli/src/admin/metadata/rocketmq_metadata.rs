@@ -7,8 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use proto::{
     ConsumerGroup, Topic,
     admin::{GroupConfig, LimitedKind, TopicConfig},
-    internal::lite::AllGroupAttributes,
-    lite::{AttributeMap, TopicAttributes},
+    lite::{AllGroupAttributes, AttributeMap, TopicAttributes},
     name::{InvalidName, owning_group},
     remoting::routes::{INHERIT, READ, REPLY_SUFFIX, WRITE},
     text::InvalidText,

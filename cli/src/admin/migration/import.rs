@@ -116,16 +116,19 @@ impl Topic<'_> {
         import(session, &self.metadata().await?).await?;
         for group in self.old.groups_of(self.name).await?.iter().filter(|group| !group.broadcasts())
         {
-            let mut subscription = Subscription::default();
-            subscription.topic = self.name.to_owned();
-            subscription.group = group.name.clone();
+            let subscription = Subscription {
+                topic: self.name.to_owned(),
+                group: group.name.clone(),
+                ..Default::default()
+            };
             subscriptions.push(subscription);
         }
         for host in self.hosts {
             for chunk in subscriptions.chunks(SUBSCRIPTIONS_PER_REQUEST) {
-                let mut request = AddSubscriptionsRequest::default();
-                request.broker_name = host.broker_name.clone();
-                request.subscriptions = chunk.to_vec();
+                let request = AddSubscriptionsRequest {
+                    broker_name: host.broker_name.clone(),
+                    subscriptions: chunk.to_vec(),
+                };
                 let add =
                     session.call(request, |mut c, r| async move { c.add_subscriptions(r).await });
                 Failure::of(add.await?.error)?;

@@ -120,8 +120,7 @@ pub(super) struct NewCluster<'a> {
 impl<'a> NewCluster<'a> {
     pub(super) async fn read(session: &'a Session) -> Result<Self> {
         let mut topics = BTreeMap::<_, Vec<_>>::new();
-        let mut request = ListQueueConfigsRequest::default();
-        request.with_subscriptions = true;
+        let request = ListQueueConfigsRequest { with_subscriptions: true, ..Default::default() };
         let response =
             session.call(request, |mut c, r| async move { c.list_queue_configs(r).await }).await?;
         Failure::of(response.error)?;

@@ -98,13 +98,11 @@ impl<'a> Topic<'a> {
         let is_untouched = record.stage() <= Stage::Announced;
         for (broker, config) in old.hosts(name) {
             let known = record.sources.iter().find(|source| source.broker_name == broker.name);
-            let original = known.filter(|_| !is_untouched).cloned().unwrap_or_else(|| {
-                let mut source = MoveSource::default();
-                source.broker_name = broker.name.clone();
-                source.perm = config.perm;
-                source.read_queues = config.read_queue_nums;
-                source.write_queues = config.write_queue_nums;
-                source
+            let original = known.filter(|_| !is_untouched).cloned().unwrap_or_else(|| MoveSource {
+                broker_name: broker.name.clone(),
+                perm: config.perm,
+                read_queues: config.read_queue_nums,
+                write_queues: config.write_queue_nums,
             });
             record.sources.retain(|source| source.broker_name != broker.name);
             record.sources.push(original.clone());

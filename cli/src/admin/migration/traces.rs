@@ -26,8 +26,7 @@ pub(super) async fn create_topic(
     target: &Target,
 ) -> Result<()> {
     let Some(name) = missing_topic(old, new) else { return Ok(()) };
-    let mut change = TopicSpec::default();
-    change.topic = name;
+    let mut change = TopicSpec { topic: name, ..Default::default() };
     for broker in target.brokers.keys() {
         let mut host = TopicHost::default();
         host.broker_name.clone_from(broker);

@@ -3,13 +3,9 @@
 //! A call tries each address at most once, starting with the one that the last call used. An error
 //! inside a response comes from the cluster, and is not tried elsewhere.
 
-use std::sync::Mutex;
-
 use anyhow::Result;
-use proto::{
-    admin::{self, error::Fate},
-    internal::Unpoisoned,
-};
+use parking_lot::Mutex;
+use proto::admin::{self, error::Fate};
 use tonic::{Status, transport::Channel};
 
 use super::effects::Effect;
@@ -57,7 +53,7 @@ impl AccessPoints {
     }
 
     pub(super) fn current(&self) -> Connection {
-        self.current.lock().unpoisoned().clone()
+        self.current.lock().clone()
     }
 
     /// Makes `address` the current one, unless a concurrent call has done so.
@@ -70,7 +66,7 @@ impl AccessPoints {
         let channel = self.connector.dial_one(address).await?;
         let connection = Connection { address: address.to_owned(), channel };
 
-        let mut current = self.current.lock().unpoisoned();
+        let mut current = self.current.lock();
         if current.address != address {
             terminal::warn(&format!("{} has failed; continuing at {address}", current.address));
             *current = connection;

@@ -8,10 +8,12 @@ use crate::failure::Failure;
 
 /// The names on which the broker groups disagree. An access point before release 0.1.4 reports none.
 pub(crate) async fn lagging(session: &Session, with_groups: bool) -> Result<Vec<Lagging>, Failure> {
-    let mut request = ListSpecsRequest::default();
-    request.all_topics = true;
-    request.all_groups = with_groups;
-    request.with_lagging = true;
+    let request = ListSpecsRequest {
+        all_topics: true,
+        all_groups: with_groups,
+        with_lagging: true,
+        ..Default::default()
+    };
 
     let call = session.call(request, |mut c, r| async move { if_served(c.list_specs(r).await) });
     let listed = call.await?.unwrap_or_default();

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use proto::{
     admin::{GroupSpec, LimitedKind, Quota, SpecDifference, TopicHost, TopicSpec},
-    internal::placement::DEFAULT_MAX_KEYS,
-    internal::spec::{self, StoredGroup, format_duration, permission_word, type_names},
+    placement::DEFAULT_MAX_KEYS,
+    spec::{self, StoredGroup, format_duration, permission_word, type_names},
     units::format_size,
     users::{Account, Policy},
 };

@@ -6,8 +6,8 @@ use proto::{
         GroupSpec, LimitedKind, PreviewRetentionRequest, Quota, SpecDifference, TopicHost,
         TopicSpec, change_request::Change,
     },
-    internal::spec::{explicit, group_change, table_change, type_names},
     lite::TopicAttributes,
+    spec::{explicit, group_change, table_change, type_names},
     text::nearest,
 };
 use serde_json::{Value, json};
@@ -112,10 +112,12 @@ impl Drift {
         attributes.retain(|_, value| !value.is_empty());
         let expiration = TopicAttributes::parse(&attributes).map(|parsed| parsed.expiration_s);
 
-        let mut limits = PreviewRetentionRequest::default();
-        limits.ms = change.retention_ms;
-        limits.bytes = change.retention_bytes;
-        limits.lite_expiration_s = expiration.ok().filter(|seconds| *seconds > 0);
+        let mut limits = PreviewRetentionRequest {
+            ms: change.retention_ms,
+            bytes: change.retention_bytes,
+            lite_expiration_s: expiration.ok().filter(|seconds| *seconds > 0),
+            ..Default::default()
+        };
 
         let has_limit = limits != PreviewRetentionRequest::default();
         limits.topic.clone_from(&change.topic);

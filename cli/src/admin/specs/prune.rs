@@ -6,7 +6,7 @@ use anyhow::Result;
 use futures::future::join_all;
 use proto::{
     admin::{ListStatsRequest, Quota, change_request::Change},
-    internal::trace,
+    trace,
     users::{Account, change_user_request::Change as UserChange},
 };
 
@@ -116,9 +116,8 @@ struct Content {
 
 impl Content {
     async fn read(session: &Session) -> Result<Self> {
-        let mut request = ListStatsRequest::default();
-        request.with_topics = true;
-        request.with_groups = true;
+        let request =
+            ListStatsRequest { with_topics: true, with_groups: true, ..Default::default() };
         let stats = session.call(request, |mut c, r| async move { c.list_stats(r).await }).await?;
         Failure::of(stats.error)?;
         let mut content = Self::default();

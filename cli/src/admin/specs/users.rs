@@ -2,7 +2,7 @@
 
 use proto::{
     admin::SpecDifference,
-    internal::Cause,
+    legacy::refusal::Cause,
     users::{Account, Policies, Resources, Secret, UserUpdate, change_user_request::Change},
 };
 
@@ -44,10 +44,11 @@ pub(super) async fn compare(
                 hides_queues: false,
                 step: step(),
             });
-            let mut difference = SpecDifference::default();
-            difference.key = "secret key".to_owned();
-            difference.old = Some("(hidden)".to_owned());
-            difference.new = Some("(another)".to_owned());
+            let difference = SpecDifference {
+                key: "secret key".to_owned(),
+                old: Some("(hidden)".to_owned()),
+                new: Some("(another)".to_owned()),
+            };
             drift.differences.push(difference);
         }
         _ => {}

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
-use proto::internal::standby::standing_name;
+use proto::standby::standing_name;
 use proto::standby_rpc::{self, GetStatusResponse, Loss, Standing};
 use serde_json::{Value, json};
 

@@ -108,9 +108,7 @@ impl Switch {
         standby: &Replica,
         dry_run: bool,
     ) -> Result<u64, Failure> {
-        let mut request = SwitchRequest::default();
-        request.force = self.force;
-        request.dry_run = dry_run;
+        let request = SwitchRequest { force: self.force, dry_run };
         let deadline = Instant::now() + RETRY_FOR;
         loop {
             let result = standby.client.clone().switch(change_request(session, request)).await;

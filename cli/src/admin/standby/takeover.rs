@@ -45,9 +45,7 @@ impl Takeover {
         session: &Session,
         replica: &Replica,
     ) -> Result<PromoteResponse, Failure> {
-        let mut message = PromoteRequest::default();
-        message.force = self.force;
-        message.dry_run = self.dry_run;
+        let message = PromoteRequest { force: self.force, dry_run: self.dry_run };
 
         let response = replica.call(|mut client| async move {
             let request = change_request(session, message);

@@ -44,9 +44,8 @@ impl Status {
     }
 
     async fn read(&self, session: &Session, broker: &str) -> Result<TierStatusResponse, Failure> {
-        let mut request = TierStatusRequest::default();
-        request.broker_name = broker.to_owned();
-        request.topic = self.selection.topic();
+        let request =
+            TierStatusRequest { broker_name: broker.to_owned(), topic: self.selection.topic() };
         let mut status =
             session.call(request, |mut c, r| async move { c.tier_status(r).await }).await?;
         Failure::of(status.error.take())?;

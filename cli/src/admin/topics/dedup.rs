@@ -4,7 +4,7 @@ use clap::Args;
 use proto::{
     admin::{Deduplication, TopicSpec},
     clock::millis,
-    internal::placement::DedupRule,
+    placement::DedupRule,
     units::parse_duration,
 };
 use serde_json::{Value, json};

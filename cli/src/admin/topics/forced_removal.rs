@@ -10,8 +10,7 @@ use crate::{admin::session::Session, terminal};
 
 /// The broker group may be down. The topic's other hosts have the same deduplication settings.
 pub(super) async fn warn(session: &Session, topic: &Topic, broker: &BrokerName) {
-    let mut request = ListQueueConfigsRequest::default();
-    request.topic = topic.to_string();
+    let request = ListQueueConfigsRequest { topic: topic.to_string(), ..Default::default() };
     let call = session.call(request, |mut c, r| async move { c.list_queue_configs(r).await });
     let hosts = call.await.unwrap_or_default().queues;
 

@@ -15,9 +15,7 @@ pub(super) fn parse(text: &str) -> Result<u64, String> {
 }
 
 pub(super) fn options(ms: u64) -> TopicOptions {
-    let mut options = TopicOptions::default();
-    options.local_time_ms = Some(ms);
-    options
+    TopicOptions { local_time_ms: Some(ms), ..Default::default() }
 }
 
 pub(super) fn describe(ms: u64) -> String {

@@ -11,21 +11,19 @@ use crate::{
 
 /// The counts in the result of a change. The first releases report none.
 pub(crate) fn of_spec(spec: Option<TopicSpec>) -> Vec<QueueConfig> {
-    let of_host = |host: TopicHost| {
-        let mut queues = QueueConfig::default();
-        queues.read_queues = host.read_queues();
-        queues.write_queues = host.write_queues();
-        queues.permission = host.permission();
-        queues.broker_name = host.broker_name;
-        queues
+    let of_host = |host: TopicHost| QueueConfig {
+        read_queues: host.read_queues(),
+        write_queues: host.write_queues(),
+        permission: host.permission(),
+        broker_name: host.broker_name,
+        ..Default::default()
     };
     spec.into_iter().flat_map(|spec| spec.hosts).map(of_host).collect()
 }
 
 /// The queue counts of one topic, or of all if `topic` is empty.
 pub(crate) async fn list(session: &Session, topic: &str) -> Result<Vec<QueueConfig>, Failure> {
-    let mut request = ListQueueConfigsRequest::default();
-    request.topic = topic.to_owned();
+    let request = ListQueueConfigsRequest { topic: topic.to_owned(), ..Default::default() };
     let call =
         session.call(request, |mut c, r| async move { if_served(c.list_queue_configs(r).await) });
     let response = call.await?.unwrap_or_default();

@@ -91,9 +91,7 @@ impl Reassign {
     }
 
     fn change(&self) -> TopicSpec {
-        let mut change = TopicSpec::default();
-        change.topic = self.topic.to_string();
-        change
+        TopicSpec { topic: self.topic.to_string(), ..Default::default() }
     }
 
     fn request(&self, broker: &str, dry_run: bool) -> AlterSpecRequest {

@@ -120,10 +120,12 @@ impl Preview {
     pub(super) async fn undo(&self, session: &Session, previous: Retention) -> String {
         let Retention { topic, mut ms, mut bytes, .. } = previous;
         if !self.unread.is_empty() {
-            let mut request = PreviewRetentionRequest::default();
-            request.topic = topic.clone();
-            request.ms = Some(ms);
-            request.bytes = Some(bytes);
+            let request = PreviewRetentionRequest {
+                topic: topic.clone(),
+                ms: Some(ms),
+                bytes: Some(bytes),
+                ..Default::default()
+            };
             let restored = Self::of(session, vec![request]).await;
             let ends_in_grace = ms > 0 && Some(ms) <= self.grace_ms;
             if ends_in_grace || !restored.unread.is_empty() || restored.failure.is_some() {

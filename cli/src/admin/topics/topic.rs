@@ -7,8 +7,8 @@ use proto::{
     admin::{
         LimitedKind, Placement, PreviewRetentionRequest, Retention, TopicHost, TopicInfo, TopicSpec,
     },
-    internal::spec::{attribute_changes, changed_attributes, validate_topic},
     lite::TopicAttributes,
+    spec::{attribute_changes, changed_attributes, validate_topic},
     units::parse_size,
     v2::{MessageType, Permission},
 };
@@ -208,12 +208,14 @@ impl Update {
             bail!("--retentionMs and reserve.time are two names of one setting; give one");
         }
         let ordered = (is_new && self.ordered == Some(true)).then(|| vec![MessageType::Fifo]);
-        let mut change = TopicSpec::default();
-        change.topic = self.topic.to_string();
-        change.accepts = given.types.or(ordered).into_iter().flatten().map(Into::into).collect();
-        change.retention_ms = self.retention_ms.or(given.retention_ms);
-        change.retention_bytes = self.retention_bytes;
-        change.attributes = attribute_changes(&given.lite)?;
+        let mut change = TopicSpec {
+            topic: self.topic.to_string(),
+            accepts: given.types.or(ordered).into_iter().flatten().map(Into::into).collect(),
+            retention_ms: self.retention_ms.or(given.retention_ms),
+            retention_bytes: self.retention_bytes,
+            attributes: attribute_changes(&given.lite)?,
+            ..Default::default()
+        };
         self.dedup.add_to(&mut change);
         Ok(change)
     }
@@ -245,11 +247,13 @@ impl Update {
         if !closes && self.write_queues.or(self.read_queues) == Some(0) {
             bail!("a topic has at least one queue");
         }
-        let mut host = TopicHost::default();
-        host.read_queues = self.read_queues;
-        host.write_queues = self.write_queues;
-        host.permission = self.permission.map(permission).transpose()?.map(Into::into);
-        host.options = self.local_time_ms.map(local_time::options);
+        let mut host = TopicHost {
+            read_queues: self.read_queues,
+            write_queues: self.write_queues,
+            permission: self.permission.map(permission).transpose()?.map(Into::into),
+            options: self.local_time_ms.map(local_time::options),
+            ..Default::default()
+        };
         if self.trace.is_some() {
             host.options.get_or_insert_default().trace = self.trace;
         }
@@ -525,8 +529,7 @@ mod tests {
 
     #[test]
     fn a_change_has_only_what_is_given() {
-        let mut empty = TopicSpec::default();
-        empty.topic = "orders".to_owned();
+        let empty = TopicSpec { topic: "orders".to_owned(), ..Default::default() };
         assert_eq!(update("-t orders").change(false).unwrap(), empty);
         assert_eq!(update("-t orders").host().unwrap(), TopicHost::default());
         let accepts = |flags| update(flags).change(false).unwrap().accepts;

@@ -40,7 +40,7 @@ pub(crate) struct State {
 pub(crate) struct FakeAdmin(pub(crate) Arc<Mutex<State>>);
 
 #[tonic::async_trait]
-impl Admin for FakeAdmin {
+impl proto::mock::PartialAdmin for FakeAdmin {
     async fn put_topic(
         &self,
         request: Request<admin::PutTopicRequest>,
@@ -90,6 +90,7 @@ impl Admin for FakeAdmin {
         let error = known.is_none().then(|| admin::Error {
             fate: Fate::Rejected as i32,
             message: format!("topic {name} does not exist"),
+            ..Default::default()
         });
         let queues = vec![queue(1), queue(0)];
         Ok(Response::new(admin::DescribeTopicResponse { error, topic: known, queues }))
@@ -375,7 +376,11 @@ impl Admin for FakeAdmin {
         let waits = matches!(change, admin::change_membership_request::Change::Replace(_));
         let fate = Fate::NotDone.into();
         let message = "lags".into();
-        let error = (waits && !asked_before).then_some(admin::Error { fate, message });
+        let error = (waits && !asked_before).then_some(admin::Error {
+            fate,
+            message,
+            ..Default::default()
+        });
         Ok(Response::new(admin::ChangeMembershipResponse {
             error,
             survives: "2 voters".into(),

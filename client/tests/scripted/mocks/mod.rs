@@ -9,10 +9,7 @@ use std::{
 };
 
 use prost::Message as _;
-use proto::{
-    SendMessageRequest, internal::Unpoisoned, mock::MessagingMock,
-    produce::produce_server::ProduceServer, v2,
-};
+use proto::{SendMessageRequest, mock::MessagingMock, produce::produce_server::ProduceServer, v2};
 use raftmq_client::Code;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -116,7 +113,7 @@ impl ScriptedBroker {
         let produce = streams.then(|| ProduceServer::new(service.clone()));
         let record = MapRequestLayer::new(move |request: http::Request<tonic::body::Body>| {
             let signed = request.headers().contains_key(proto::header::AUTHORIZATION);
-            let mut state = service.state.lock().unpoisoned();
+            let mut state = service.state.lock().unwrap();
             state.signed.push((request.uri().path().to_owned(), signed));
             request
         });
@@ -131,7 +128,7 @@ impl ScriptedBroker {
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unpoisoned()
+        self.state.lock().unwrap()
     }
 
     /// A topic with queues of broker `a` here.

@@ -3,7 +3,6 @@
 use futures::{StreamExt, stream};
 use proto::{
     SendMessageRequest,
-    internal::Unpoisoned,
     mock::{ResponseStream, RpcResult},
     produce::{Result as SendResult, Results, Sends, produce_server::Produce},
     v2,
@@ -18,7 +17,7 @@ impl Produce for Service {
 
     async fn open(&self, request: Request<Streaming<Sends>>) -> RpcResult<Self::OpenStream> {
         let service = self.clone();
-        let script = self.state.lock().unpoisoned().called("open");
+        let script = self.state.lock().unwrap().called("open");
         if let Some(Script::Lost(code)) = script {
             return Err(Status::new(code, "scripted"));
         }
@@ -26,14 +25,14 @@ impl Produce for Service {
         let sends = sends.flat_map(|sends| stream::iter(sends.unwrap_or_default().sends));
         let held = self.clone();
         let sends = sends.then(move |one| {
-            let hold = held.state.lock().unpoisoned().hold;
+            let hold = held.state.lock().unwrap().hold;
             async move {
                 tokio::time::sleep(hold).await;
                 one
             }
         });
         let results = sends.map(move |one| {
-            let mut state = service.state.lock().unpoisoned();
+            let mut state = service.state.lock().unwrap();
             state.streamed += one.messages.len();
             let request = SendMessageRequest { messages: one.messages };
             let response = match state.called("streamed_send") {

@@ -8,7 +8,6 @@ use proto::{
     SendMessageRequest,
     address::split_address,
     clock,
-    internal::Unpoisoned,
     mock::{MessagingMock, ResponseStream, RpcResult},
     v2::{self, telemetry_command::Command},
 };
@@ -21,7 +20,7 @@ use super::{Script, Service, State, Topic, status};
 
 impl Service {
     fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
-        act(&mut self.state.lock().unpoisoned())
+        act(&mut self.state.lock().unwrap())
     }
 
     /// Follows the script. `refuse` builds the response of a refusal.

@@ -54,7 +54,7 @@ fn to_unknown_outcome(error: Error) -> Error {
         return error;
     }
     let message = format!("the change may have been applied; the retry failed: {}", error.message);
-    Error { fate: Fate::Unknown.into(), message }
+    Error { fate: Fate::Unknown.into(), message, ..Default::default() }
 }
 
 macro_rules! call {

@@ -160,7 +160,7 @@ pub(super) fn chosen(known: &[BrokerName], named: &[String]) -> Result<Vec<Broke
 }
 
 pub(super) fn rejected(message: String) -> Error {
-    Error { fate: Fate::Rejected.into(), message }
+    Error { fate: Fate::Rejected.into(), message, ..Default::default() }
 }
 
 /// The request's caller, with its deadline capped at [`CALL_TIMEOUT`].

@@ -19,8 +19,8 @@ impl Fanout {
     ) -> Result<ListGroupOptionsResponse, Error> {
         let responses =
             self.call_all::<ListGroupOptions>(caller, request, |a| a.error.take()).await?;
-        let mut merged = ListGroupOptionsResponse::default();
-        merged.error = responses.error();
+        let mut merged =
+            ListGroupOptionsResponse { error: responses.error(), ..Default::default() };
         let mut all: Vec<_> =
             responses.succeeded.into_iter().flat_map(|response| response.options).collect();
         all.sort_by_key(|options| options.version);

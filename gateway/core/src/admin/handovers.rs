@@ -24,8 +24,7 @@ impl Fanout {
         // A leader of an earlier release holds nothing back.
         let parts = self.call_each::<IfKnown<calls::ListHandovers>>(caller, groups, request).await;
         let parts = Responses::of(parts, |part| part.as_mut()?.error.take());
-        let mut merged = ListHandoversResponse::default();
-        merged.error = parts.error();
+        let mut merged = ListHandoversResponse { error: parts.error(), ..Default::default() };
         for part in parts.succeeded.into_iter().flatten() {
             merged.held.extend(part.held);
             merged.backlogs.extend(part.backlogs);
@@ -42,9 +41,9 @@ impl Fanout {
         let hosts = self.owners(caller, &request.topic, "").await?;
         let parts = self.call_each_newer::<calls::ReleaseHandover>(caller, hosts, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
-        let mut merged = ReleaseHandoverResponse::default();
-        merged.error = parts.error_unless_known();
-        merged.released = parts.succeeded.into_iter().flat_map(|part| part.released).collect();
-        Ok(merged)
+        Ok(ReleaseHandoverResponse {
+            error: parts.error_unless_known(),
+            released: parts.succeeded.into_iter().flat_map(|part| part.released).collect(),
+        })
     }
 }

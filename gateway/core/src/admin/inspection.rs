@@ -26,8 +26,7 @@ impl Fanout {
         let groups = self.groups(caller).await?;
         let responses = self.call_each_newer::<calls::ListStats>(caller, groups, request).await;
         let responses = Responses::of(responses, |response| response.error.take());
-        let mut merged = ListStatsResponse::default();
-        merged.error = responses.error();
+        let mut merged = ListStatsResponse { error: responses.error(), ..Default::default() };
         if merged.error.is_none() {
             merged.history = sum_histories(&responses.succeeded);
         }
@@ -53,10 +52,12 @@ impl Fanout {
         };
         let parts = self.call_each_newer::<calls::PreviewRetention>(caller, groups, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
-        let mut merged = PreviewRetentionResponse::default();
-        merged.error = parts.error();
-        merged.grace_ms = parts.succeeded.iter().map(|part| part.grace_ms).min().unwrap_or(0);
-        merged.is_estimate = parts.succeeded.iter().any(|part| part.is_estimate);
+        let mut merged = PreviewRetentionResponse {
+            error: parts.error(),
+            grace_ms: parts.succeeded.iter().map(|part| part.grace_ms).min().unwrap_or(0),
+            is_estimate: parts.succeeded.iter().any(|part| part.is_estimate),
+            ..Default::default()
+        };
         for (topic, count) in parts.succeeded.into_iter().flat_map(|part| part.unread) {
             *merged.unread.entry(topic).or_default() += count;
         }
@@ -73,10 +74,10 @@ impl Fanout {
         let parts = self.call_each_newer::<calls::PreviewDeletion>(caller, groups, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
 
-        let mut merged = PreviewDeletionResponse::default();
-        merged.error = parts.error();
-        merged.counts = parts.succeeded.into_iter().flat_map(|part| part.counts).collect();
-        Ok(merged)
+        Ok(PreviewDeletionResponse {
+            error: parts.error(),
+            counts: parts.succeeded.into_iter().flat_map(|part| part.counts).collect(),
+        })
     }
 
     pub(super) async fn browse(
@@ -110,8 +111,10 @@ impl Fanout {
         let pages = Responses::of(pages, |page| page.error.take());
         pages.error().map_or(Ok(()), Err)?;
 
-        let mut merged = ScanMessagesResponse::default();
-        merged.marks_copies = pages.succeeded.iter().all(|page| page.marks_copies);
+        let mut merged = ScanMessagesResponse {
+            marks_copies: pages.succeeded.iter().all(|page| page.marks_copies),
+            ..Default::default()
+        };
         let pages = pages.succeeded.into_iter().map(|page| (page.messages, page.next));
         (merged.messages, merged.next) = merge_pages(pages, max, oldest_first);
         Ok(merged)
@@ -190,9 +193,11 @@ mod tests {
     fn page(broker: &str, times: &[u64], next: Option<u64>) -> Page {
         let mut messages = Vec::new();
         for &stored_ms in times {
-            let mut message = BrowsedMessage::default();
             let broker_name = broker.to_owned();
-            message.stored = Some(StoredMessage { broker_name, stored_ms, ..Default::default() });
+            let message = BrowsedMessage {
+                stored: Some(StoredMessage { broker_name, stored_ms, ..Default::default() }),
+                ..Default::default()
+            };
             messages.push(message);
         }
         (messages, next.map(|time| cursor((time, broker.into(), 0, 0))))

@@ -67,7 +67,7 @@ fn all(failed: &[(BrokerName, Error)]) -> Option<Error> {
         order.into_iter().find(|fate| failed.iter().any(|(_, e)| e.fate == i32::from(*fate)))?;
     let texts: Vec<_> =
         failed.iter().map(|(name, error)| format!("{name}: {}", error.message)).collect();
-    Some(Error { fate: fate.into(), message: texts.join("; ") })
+    Some(Error { fate: fate.into(), message: texts.join("; "), ..Default::default() })
 }
 
 /// The highest version of each topic and of its retention, sorted by name. The queue count is that
@@ -183,7 +183,7 @@ mod tests {
     }
 
     fn error(fate: Fate) -> Error {
-        Error { fate: fate.into(), message: format!("{fate:?}") }
+        Error { fate: fate.into(), message: format!("{fate:?}"), ..Default::default() }
     }
 
     fn responses(list: &[(&str, Option<Fate>)]) -> Responses<()> {

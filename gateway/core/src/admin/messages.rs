@@ -46,7 +46,7 @@ impl Fanout {
         let Some(QueueConfig { keys, .. }) = config else {
             let message =
                 format!("no broker group of {} has responded; nothing was stored", route.topic);
-            return Err(Error { fate: Fate::NotDone.into(), message });
+            return Err(Error { fate: Fate::NotDone.into(), message, ..Default::default() });
         };
         for (position, message) in (0..).zip(&mut request.messages) {
             message.position = position;
@@ -113,8 +113,7 @@ impl Fanout {
         let hosts = self.owners(caller, &request.topic, "").await?;
         let parts = self.call_each_newer::<calls::PurgeMessages>(caller, hosts, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
-        let mut merged = PurgeMessagesResponse::default();
-        merged.error = parts.error();
+        let mut merged = PurgeMessagesResponse { error: parts.error(), ..Default::default() };
         for part in parts.succeeded {
             merged.messages += part.messages;
             merged.unread += part.unread;

@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 
-use proto::internal::Cause;
+use proto::legacy::refusal::Cause;
 use proto::{BrokerName, admin::Error};
 use tonic::{Code, Request, Status, transport::Channel};
 

@@ -3,8 +3,7 @@
 use proto::{
     acl::Actions,
     admin::{self, LimitedKind, change_request::Change},
-    internal::lite::BIND_TOPIC,
-    lite::AttributeMap,
+    lite::{AttributeMap, BIND_TOPIC},
     name::owning_group,
     users::Permission,
 };

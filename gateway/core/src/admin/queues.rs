@@ -23,9 +23,11 @@ impl Fanout {
         request: ListQueueConfigsRequest,
     ) -> Result<ListQueueConfigsResponse, Error> {
         let responses = self.call_all::<QueueConfigs>(caller, request, |a| a.error.take()).await?;
-        let mut response = ListQueueConfigsResponse::default();
-        response.error = responses.error();
-        response.queues = responses.succeeded.into_iter().flat_map(|list| list.queues).collect();
+        let mut response = ListQueueConfigsResponse {
+            error: responses.error(),
+            queues: responses.succeeded.into_iter().flat_map(|list| list.queues).collect(),
+            ..Default::default()
+        };
         response.queues.sort_by(|a, b| (&a.topic, &a.broker_name).cmp(&(&b.topic, &b.broker_name)));
         Ok(response)
     }
@@ -95,9 +97,10 @@ impl Fanout {
         groups: Vec<BrokerName>,
         to: &BrokerName,
     ) -> Result<(), Error> {
-        let mut request = ListQueueConfigsRequest::default();
-        request.topic = topic.map(Topic::to_string).unwrap_or_default();
-        request.with_subscriptions = true;
+        let mut request = ListQueueConfigsRequest {
+            topic: topic.map(Topic::to_string).unwrap_or_default(),
+            with_subscriptions: true,
+        };
         let groups =
             groups.into_iter().filter(|group| self.cluster_of(group) == self.cluster_of(to));
         let responses = self.call_each::<QueueConfigs>(caller, groups.collect(), request).await;
@@ -122,9 +125,10 @@ impl Fanout {
                 .is_some_and(|all| all.insert(subscription.group.clone()))
         });
         for chunk in missing.chunks(SUBSCRIPTIONS_PER_REQUEST) {
-            let mut request = AddSubscriptionsRequest::default();
-            request.broker_name = to.to_string();
-            request.subscriptions = chunk.to_vec();
+            let request = AddSubscriptionsRequest {
+                broker_name: to.to_string(),
+                subscriptions: chunk.to_vec(),
+            };
             self.add_subscriptions(caller, request).await?;
         }
         Ok(())

@@ -9,8 +9,7 @@ use proto::{
         AddressProbe, BrokerStatsRequest, BuildInfo, DescribeReplicasRequest,
         DescribeReplicasResponse, Error, ReplicaComparison, ReplicaInfo, admin_client::AdminClient,
     },
-    hop,
-    internal::differences,
+    differences, hop,
     limits::GRPC_BYTES,
 };
 use tokio::time::timeout;
@@ -31,10 +30,10 @@ impl Fanout {
     ) -> Result<DescribeReplicasResponse, Error> {
         let named = Some(request.broker_name).filter(|name| !name.is_empty());
         let groups = chosen(&self.groups(caller).await?, named.as_slice())?;
-        let mut response = DescribeReplicasResponse::default();
-        response.groups =
-            join_all(groups.iter().map(|group| self.compare_group(caller, group))).await;
-        Ok(response)
+        Ok(DescribeReplicasResponse {
+            groups: join_all(groups.iter().map(|group| self.compare_group(caller, group))).await,
+            ..Default::default()
+        })
     }
 
     async fn compare_group(&self, caller: &Caller, name: &BrokerName) -> ReplicaComparison {
@@ -44,8 +43,8 @@ impl Fanout {
             members.iter().map(|member| self.describe(caller, name, member)).collect();
         let outcomes = join_all(calls).await;
 
-        let mut comparison = ReplicaComparison::default();
-        comparison.broker_name = name.to_string();
+        let mut comparison =
+            ReplicaComparison { broker_name: name.to_string(), ..Default::default() };
         let mut attempts = Vec::new();
         for (member, outcome) in members.iter().zip(outcomes) {
             attempts.push(self.attempt(member, outcome.as_ref().err()));
@@ -92,8 +91,7 @@ impl Fanout {
             return None;
         }
 
-        let mut probe = AddressProbe::default();
-        probe.node_id = member.node_id;
+        let mut probe = AddressProbe { node_id: member.node_id, ..Default::default() };
         probe.address.clone_from(address);
         probe.problem = problem.cloned().unwrap_or_default();
         Some(probe)
@@ -101,13 +99,14 @@ impl Fanout {
 }
 
 fn unknown(member: &MemberView, why: &str) -> ReplicaInfo {
-    let mut unknown = ReplicaInfo::default();
-    unknown.node_id = member.node_id;
-    unknown.problem = match member.client_address.as_str() {
-        "" => "its client address is not known".to_owned(),
-        address => format!("{address}: {why}"),
-    };
-    unknown
+    ReplicaInfo {
+        node_id: member.node_id,
+        problem: match member.client_address.as_str() {
+            "" => "its client address is not known".to_owned(),
+            address => format!("{address}: {why}"),
+        },
+        ..Default::default()
+    }
 }
 
 /// The description that the node behind `channel` gives of itself.
@@ -137,13 +136,13 @@ async fn describe_node(
 async fn describe_earlier_release(mut client: AdminClient<Channel>) -> Result<ReplicaInfo, Status> {
     let stats = client.broker_stats(BrokerStatsRequest {}).await?.into_inner();
     let version = stats.runtime.iter().find(|entry| entry.key == "brokerVersionDesc");
-    let mut replica = ReplicaInfo::default();
-    replica.node_id = stats.node_id;
-    replica.build = version.map(|entry| {
-        let mut build = BuildInfo::default();
-        build.version = entry.value.trim_start_matches("RaftMQ ").to_owned();
-        build
-    });
-    replica.problem = EARLIER_RELEASE.to_owned();
-    Ok(replica)
+    Ok(ReplicaInfo {
+        node_id: stats.node_id,
+        build: version.map(|entry| BuildInfo {
+            version: entry.value.trim_start_matches("RaftMQ ").to_owned(),
+            ..Default::default()
+        }),
+        problem: EARLIER_RELEASE.to_owned(),
+        ..Default::default()
+    })
 }

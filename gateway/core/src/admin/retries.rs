@@ -32,9 +32,9 @@ impl Fanout {
         let parts = self.call_each_newer::<calls::SkipRetries>(caller, hosts, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
 
-        let mut merged = SkipRetriesResponse::default();
-        merged.error = parts.error();
-        merged.pages = parts.succeeded.into_iter().flat_map(|part| part.pages).collect();
-        Ok(merged)
+        Ok(SkipRetriesResponse {
+            error: parts.error(),
+            pages: parts.succeeded.into_iter().flat_map(|part| part.pages).collect(),
+        })
     }
 }

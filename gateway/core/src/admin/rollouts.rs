@@ -15,10 +15,9 @@ impl Fanout {
         let parts = self.call_each_newer::<calls::ReleaseRollout>(caller, hosts, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
 
-        let mut merged = ReleaseRolloutResponse::default();
-        merged.error = parts.error_unless_known();
-        merged.broker_names =
-            parts.succeeded.into_iter().flat_map(|part| part.broker_names).collect();
-        Ok(merged)
+        Ok(ReleaseRolloutResponse {
+            error: parts.error_unless_known(),
+            broker_names: parts.succeeded.into_iter().flat_map(|part| part.broker_names).collect(),
+        })
     }
 }

@@ -5,7 +5,7 @@
 use proto::{
     TransactionId,
     admin::{self, get_traffic_request::Kind, query_messages_request::By},
-    internal::import,
+    import,
     users::Permission,
 };
 

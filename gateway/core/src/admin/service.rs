@@ -10,7 +10,7 @@ use std::{
 
 use proto::{
     BrokerName, admin,
-    internal::spec::Catalog,
+    spec::Catalog,
     users::{self, users_server::Users},
 };
 

@@ -20,11 +20,10 @@ impl Fanout {
         let parts = self.call_each_newer::<calls::ListSubscriptions>(caller, groups, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
 
-        let mut merged = ListSubscriptionsResponse::default();
-        merged.error = parts.error();
-        merged.subscriptions =
-            merge(parts.succeeded.into_iter().flat_map(|part| part.subscriptions));
-        Ok(merged)
+        Ok(ListSubscriptionsResponse {
+            error: parts.error(),
+            subscriptions: merge(parts.succeeded.into_iter().flat_map(|part| part.subscriptions)),
+        })
     }
 }
 

@@ -50,7 +50,7 @@ impl TopicVersions {
             None => Ok(()),
             Some((name, error)) => {
                 let message = format!("nothing was changed anywhere: {name}: {}", error.message);
-                Err(Error { fate: Fate::NotDone.into(), message })
+                Err(Error { fate: Fate::NotDone.into(), message, ..Default::default() })
             }
         }
     }

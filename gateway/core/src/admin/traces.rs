@@ -3,7 +3,7 @@
 use proto::{
     admin::{Error, QueryTracesRequest, QueryTracesResponse},
     clock::wall_now,
-    internal::trace,
+    trace,
 };
 
 use super::{Fanout, calls, fanout::rejected};

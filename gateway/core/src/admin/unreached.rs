@@ -29,8 +29,7 @@ pub(super) fn find(
         return None;
     }
 
-    let mut unreached = UnreachedAddress::default();
-    unreached.node_id = member.node_id;
+    let mut unreached = UnreachedAddress { node_id: member.node_id, ..Default::default() };
     unreached.address.clone_from(&member.client_address);
     unreached.probes = probes;
     Some(unreached)

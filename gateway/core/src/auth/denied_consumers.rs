@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use proto::acl::Actions;
 use proto::hop_rpc::ConsumerDenial;
-use proto::internal::Unpoisoned;
 use proto::users::Permission;
 use tokio::sync::Notify;
 
@@ -34,7 +33,7 @@ impl DeniedConsumers {
             **permission == Permission::group(&permission.name, Actions::SUB)
         };
 
-        let mut by_user = self.by_user.lock().unpoisoned();
+        let mut by_user = self.by_user.lock();
         let count: usize = by_user.values().map(Vec::len).sum();
         for permission in needed.iter().filter(is_consumer).take(MAX_DENIALS.saturating_sub(count))
         {
@@ -57,7 +56,7 @@ impl DeniedConsumers {
     /// Waits for denials, and takes all. The result may be empty.
     pub(crate) async fn take(&self) -> Vec<ConsumerDenial> {
         self.added.notified().await;
-        let by_user = std::mem::take(&mut *self.by_user.lock().unpoisoned());
+        let by_user = std::mem::take(&mut *self.by_user.lock());
         by_user.into_values().flatten().collect()
     }
 }

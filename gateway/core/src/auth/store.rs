@@ -3,11 +3,12 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use hmac::{Hmac, KeyInit, Mac};
-use proto::{BrokerName, acl::Rule, internal::Unpoisoned, users::Record};
+use parking_lot::Mutex;
+use proto::{BrokerName, acl::Rule, users::Record};
 use sha1::Sha1;
 use tokio::sync::watch;
 
@@ -87,7 +88,7 @@ impl UserStore {
         records: Vec<Arc<Record>>,
         complete: bool,
     ) {
-        let mut sources = self.sources.lock().unpoisoned();
+        let mut sources = self.sources.lock();
         let (known_cluster, users) = sources.entry(source).or_default();
         *known_cluster = cluster.into();
         let mut before = if complete { std::mem::take(users) } else { ByName::new() };
@@ -115,7 +116,7 @@ impl UserStore {
 
     /// Whether the records of this broker group have arrived.
     pub fn has_synced(&self, group: &BrokerName) -> bool {
-        self.sources.lock().unpoisoned().contains_key(&Some(group.clone()))
+        self.sources.lock().contains_key(&Some(group.clone()))
     }
 
     /// The newest record of every user of a cluster, deleted ones included.

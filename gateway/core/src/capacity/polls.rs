@@ -1,8 +1,9 @@
 //! Divides `limits.long_polls` among users.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use proto::{internal::Unpoisoned, v2};
+use parking_lot::Mutex;
+use proto::v2;
 
 use super::shares::Shares;
 use crate::{auth::Access, status::Overload};
@@ -43,7 +44,7 @@ impl PollShares {
     ) -> Result<Option<Box<PollShare>>, v2::Status> {
         let Some(user) = access.and_then(Access::tenant) else { return Ok(None) };
         let shares = &self.0[kind as usize];
-        if !shares.lock().unpoisoned().resize(Some(user), 0, 1) {
+        if !shares.lock().resize(Some(user), 0, 1) {
             return Err(Overload::PollShare.into());
         }
         Ok(Some(Box::new(PollShare { shares: Arc::clone(shares), user: Arc::clone(user) })))
@@ -52,6 +53,6 @@ impl PollShares {
 
 impl Drop for PollShare {
     fn drop(&mut self) {
-        self.shares.lock().unpoisoned().release(Some(&self.user), 1);
+        self.shares.lock().release(Some(&self.user), 1);
     }
 }

@@ -41,8 +41,8 @@ pub(crate) async fn report(state: Arc<State>) {
         let groups = forwarder.directory.groups();
         let mut reports = Vec::new();
         for group in &groups {
-            let mut request = ReportDenialsRequest::default();
-            request.broker_name = group.to_string();
+            let mut request =
+                ReportDenialsRequest { broker_name: group.to_string(), ..Default::default() };
             request.denials.clone_from(&denials);
 
             let retry = Retry::Idempotent;

@@ -2,10 +2,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
 };
 
-use proto::{BrokerName, internal::Unpoisoned};
+use parking_lot::Mutex;
+use proto::BrokerName;
 
 #[derive(Default)]
 pub(crate) struct OpenSessions(Mutex<HashMap<BrokerName, Weak<()>>>);
@@ -14,14 +15,14 @@ impl OpenSessions {
     /// The session counts as open until the result is dropped.
     pub(super) fn add(&self, group: &BrokerName) -> Arc<()> {
         let open = Arc::new(());
-        let mut sessions = self.0.lock().unpoisoned();
+        let mut sessions = self.0.lock();
         sessions.retain(|_, session| session.strong_count() > 0);
         sessions.insert(group.clone(), Arc::downgrade(&open));
         open
     }
 
     pub(crate) fn contains(&self, group: &BrokerName) -> bool {
-        let sessions = self.0.lock().unpoisoned();
+        let sessions = self.0.lock();
         sessions.get(group).is_some_and(|session| session.strong_count() > 0)
     }
 }

@@ -1,11 +1,9 @@
 //! The client table of this access point, shared by its requests and its leader sessions.
 
-use std::{
-    sync::{Mutex, MutexGuard},
-    time::Instant,
-};
+use std::time::Instant;
 
-use proto::{ClientId, internal::Unpoisoned, v2::TelemetryCommand};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ClientId, v2::TelemetryCommand};
 use tokio::sync::watch;
 use tracing::debug;
 
@@ -25,7 +23,7 @@ impl Registry {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Clients> {
-        self.clients.lock().unpoisoned()
+        self.clients.lock()
     }
 
     /// Notifies the sessions that the table may have changed.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::Stream;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{
     ClientId, ConsumerGroup, Filter, Topic,
     v2::{

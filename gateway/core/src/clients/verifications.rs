@@ -4,15 +4,14 @@
 
 use std::{
     collections::HashMap,
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use proto::{
     BrokerName, ClientId,
     classic::{Relayed, Request, request::Operation},
     hop_rpc::ReaderRequest,
-    internal::Unpoisoned,
     v2,
 };
 use tonic::metadata::MetadataMap;
@@ -45,7 +44,7 @@ struct Pending {
 impl Verifications {
     /// Records that the leader of `group` is sending a command to the client.
     pub(super) fn add(&self, client_id: &str, nonce: &str, group: &BrokerName) {
-        let mut all = self.0.lock().unpoisoned();
+        let mut all = self.0.lock();
         all.retain(|_, pending| pending.sent.elapsed() < PENDING_TTL);
 
         let pending = Pending { group: group.clone(), sent: Instant::now() };
@@ -61,7 +60,7 @@ impl Verifications {
     ) -> Option<Report> {
         let id = nonce.parse().ok()?;
         let key = (client_id.to_string(), nonce);
-        let Pending { group, sent } = self.0.lock().unpoisoned().remove(&key)?;
+        let Pending { group, sent } = self.0.lock().remove(&key)?;
 
         let response = Some(verification::response(status, sent.elapsed()));
         Some(Report { group, relayed: Relayed { id, response } })
@@ -77,8 +76,10 @@ pub(super) struct Report {
 impl Report {
     pub(super) async fn send(self, forwarder: &Forwarder) {
         let Self { group, relayed } = self;
-        let mut request = ReaderRequest::default();
-        request.request = Some(Request { operation: Some(Operation::Relayed(relayed)) });
+        let request = ReaderRequest {
+            request: Some(Request { operation: Some(Operation::Relayed(relayed)) }),
+            ..Default::default()
+        };
 
         let context = ForwardContext {
             caller: &Caller::this_node(Instant::now() + REPORT_TIMEOUT),

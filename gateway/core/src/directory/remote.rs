@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::Mutex;
+use proto::ErrorChain;
 use proto::{
     BrokerName, Topic, header,
     limits::GRPC_BYTES,
@@ -126,8 +127,8 @@ impl RemoteDirectory {
 /// Watches these NameServers from now on. The routes of any other one expire, so that they cannot
 /// keep a deleted topic alive.
 pub fn set_name_servers(directory: &RemoteDirectory, addresses: &[String]) {
-    let mut watchers = directory.inner.watchers.lock().unpoisoned();
-    let mut tasks = directory.tasks.lock().unpoisoned();
+    let mut watchers = directory.inner.watchers.lock();
+    let mut tasks = directory.tasks.lock();
     while tasks.try_join_next().is_some() {}
 
     for (address, watcher) in watchers.extract_if(.., |address, _| !addresses.contains(address)) {
@@ -151,8 +152,8 @@ pub fn set_name_servers(directory: &RemoteDirectory, addresses: &[String]) {
 /// Whether every NameServer has said that the group has no leader. One that cannot be reached keeps
 /// its last word, so a node that is cut off does not take its own state for the group's.
 pub fn is_known_leaderless(directory: &RemoteDirectory, group: &BrokerName) -> bool {
-    let watchers = directory.inner.watchers.lock().unpoisoned();
-    let table = directory.inner.table.lock().unpoisoned();
+    let watchers = directory.inner.watchers.lock();
+    let table = directory.inner.table.lock();
     let is_leaderless = |source: &String| {
         table.group_at(source, group).is_some_and(|view| view.leader_id.is_none())
     };
@@ -161,7 +162,7 @@ pub fn is_known_leaderless(directory: &RemoteDirectory, group: &BrokerName) -> b
 
 impl Inner {
     fn update(&self, change: impl FnOnce(&mut Table)) -> Option<Instant> {
-        let mut table = self.table.lock().unpoisoned();
+        let mut table = self.table.lock();
         change(&mut table);
         let (groups, refresh_at) = table.groups(Instant::now());
         self.shared.publish_changes(groups, table.take_changes());
@@ -169,7 +170,7 @@ impl Inner {
     }
 
     fn lists_own_group(&self, snapshot: &SnapshotResponse) -> bool {
-        let table = self.table.lock().unpoisoned();
+        let table = self.table.lock();
         snapshot.groups.iter().any(|listed| {
             let own = listed.broker_name.parse().ok().and_then(|name| table.group_at(OWN, &name));
             own.is_some_and(|own| !own.group_id.is_empty() && own.group_id == listed.group_id)
@@ -188,7 +189,7 @@ impl Inner {
         let topics = TopicUpdate::from_wire(source, &snapshot.topics, !snapshot.topics_same);
 
         // The task of a removed NameServer can get this far after it was aborted.
-        let watchers = self.watchers.lock().unpoisoned();
+        let watchers = self.watchers.lock();
         if !watchers.contains_key(source) {
             return None;
         }

@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, RwLock},
+    sync::Arc,
 };
 
-use proto::{BrokerName, Topic, internal::Unpoisoned};
+use parking_lot::{Mutex, RwLock};
+use proto::{BrokerName, Topic};
 use tokio::sync::watch;
 
 use super::{Directory, GroupView, TopicChanges, TopicRoute, View};
@@ -41,13 +42,13 @@ impl SharedDirectory {
     /// Replaces the view, and notifies watchers if it changed.
     pub fn publish(&self, view: View) {
         {
-            let mut current = self.view.write().unpoisoned();
+            let mut current = self.view.write();
             if **current == view {
                 return;
             }
             self.drop_outdated(&view);
             if !Arc::ptr_eq(&current.topics, &view.topics) {
-                let mut hosts = self.hosts.write().unpoisoned();
+                let mut hosts = self.hosts.write();
                 hosts.clear();
                 view.topics.values().for_each(|route| count_hosts(&mut hosts, route, 1));
             }
@@ -64,14 +65,14 @@ impl SharedDirectory {
         topics: TopicChanges,
     ) {
         {
-            let mut current = self.view.write().unpoisoned();
+            let mut current = self.view.write();
             if current.groups == groups && topics.is_empty() {
                 return;
             }
             let view = Arc::make_mut(&mut current);
             view.groups = groups;
             self.drop_outdated(view);
-            let mut hosts = self.hosts.write().unpoisoned();
+            let mut hosts = self.hosts.write();
             for (topic, route) in topics {
                 let routes = Arc::make_mut(&mut view.topics);
                 if let Some(old) = routes.remove(&topic) {
@@ -89,9 +90,9 @@ impl SharedDirectory {
 
     /// Sets [`Directory::remoting_address`] for a group of the view. An empty address clears it.
     pub fn set_remoting_address(&self, name: &str, address: &str) {
-        let view = self.view.read().unpoisoned();
+        let view = self.view.read();
         let Some((name, _)) = view.groups.get_key_value(name) else { return };
-        let mut addresses = self.remoting_addresses.write().unpoisoned();
+        let mut addresses = self.remoting_addresses.write();
         let old = match address {
             "" => addresses.remove(name),
             _ => addresses.insert(name.clone(), address.to_owned()),
@@ -104,34 +105,34 @@ impl SharedDirectory {
     /// Sets [`Directory::standbys`] of all groups.
     #[doc(hidden)]
     pub fn set_standbys(&self, standbys: HashMap<BrokerName, Vec<String>>) {
-        *self.standbys.write().unpoisoned() = standbys;
+        *self.standbys.write() = standbys;
     }
 
     /// The newest view.
     pub fn view(&self) -> Arc<View> {
-        Arc::clone(&self.view.read().unpoisoned())
+        Arc::clone(&self.view.read())
     }
 
     /// Drops the addresses of groups that are gone, and the hints that a claim has resolved.
     fn drop_outdated(&self, view: &View) {
-        let mut addresses = self.remoting_addresses.write().unpoisoned();
+        let mut addresses = self.remoting_addresses.write();
         addresses.retain(|name, _| view.groups.contains_key(name));
-        let mut hints = self.hints.lock().unpoisoned();
+        let mut hints = self.hints.lock();
         hints.retain(|name, _| view.groups.get(name).is_some_and(|group| group.leader.is_none()));
     }
 }
 
 impl Directory for SharedDirectory {
     fn topic(&self, topic: &Topic) -> Option<Arc<TopicRoute>> {
-        self.view.read().unpoisoned().topics.get(topic).cloned()
+        self.view.read().topics.get(topic).cloned()
     }
 
     fn group(&self, name: &BrokerName) -> Option<Arc<GroupView>> {
-        let group = self.view.read().unpoisoned().groups.get(name).cloned()?;
+        let group = self.view.read().groups.get(name).cloned()?;
         if group.leader.is_some() {
             return Some(group);
         }
-        let hint = self.hints.lock().unpoisoned().get(name).cloned();
+        let hint = self.hints.lock().get(name).cloned();
         match hint {
             None => Some(group),
             Some(address) => {
@@ -143,9 +144,9 @@ impl Directory for SharedDirectory {
     }
 
     fn groups(&self) -> Vec<BrokerName> {
-        let view = self.view.read().unpoisoned();
+        let view = self.view.read();
         let mut names: Vec<_> = view.groups.keys().cloned().collect();
-        let hosts = self.hosts.read().unpoisoned();
+        let hosts = self.hosts.read();
         let unknown = hosts.keys().filter(|name| !view.groups.contains_key(*name));
         names.extend(unknown.cloned());
         names.sort();
@@ -157,25 +158,20 @@ impl Directory for SharedDirectory {
     }
 
     fn remoting_address(&self, name: &BrokerName) -> Option<String> {
-        self.remoting_addresses.read().unpoisoned().get(name).cloned()
+        self.remoting_addresses.read().get(name).cloned()
     }
 
     fn standbys(&self, name: &BrokerName) -> Vec<String> {
-        self.standbys.read().unpoisoned().get(name).cloned().unwrap_or_default()
+        self.standbys.read().get(name).cloned().unwrap_or_default()
     }
 
     fn report_leader(&self, name: &BrokerName, client_address: &str) {
-        let leaderless = self
-            .view
-            .read()
-            .unpoisoned()
-            .groups
-            .get(name)
-            .is_some_and(|group| group.leader.is_none());
+        let leaderless =
+            self.view.read().groups.get(name).is_some_and(|group| group.leader.is_none());
         if !leaderless {
             return;
         }
-        let old = self.hints.lock().unpoisoned().insert(name.clone(), client_address.to_owned());
+        let old = self.hints.lock().insert(name.clone(), client_address.to_owned());
         if old.as_deref() != Some(client_address) {
             self.changes.send_modify(|count| *count += 1);
         }

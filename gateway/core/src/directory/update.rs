@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{Topic, registry};
 
 use super::TopicRoute;

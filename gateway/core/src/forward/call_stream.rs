@@ -6,13 +6,14 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, Weak},
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
 use futures::{Stream, StreamExt, TryStreamExt, future::ready, stream::BoxStream};
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
-use proto::{BrokerName, internal::Unpoisoned};
+use proto::BrokerName;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, transport::Channel};
@@ -168,5 +169,5 @@ async fn read<S: Streamed>(
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unpoisoned()
+    mutex.lock()
 }

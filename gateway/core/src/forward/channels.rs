@@ -5,11 +5,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use tokio::{sync::OnceCell, time::timeout};
 use tonic::transport::{Channel, Endpoint};
 use tracing::debug;
@@ -127,11 +127,11 @@ impl Channels {
     /// Drops a failed connection, so that the next caller reconnects.
     pub(crate) fn drop_connection(&self, address: &str, lane: Lane) {
         let key = (address.to_owned(), lane);
-        self.slots.lock().unpoisoned().remove(&key);
+        self.slots.lock().remove(&key);
     }
 
     fn slot(&self, address: &str, lane: Lane) -> Arc<Slot> {
-        let mut slots = self.slots.lock().unpoisoned();
+        let mut slots = self.slots.lock();
         if slots.len() >= ADDRESSES_MAX {
             slots.retain(|_, slots| slots.iter().any(|slot| slot.calls() > 0));
         }
@@ -179,12 +179,12 @@ impl Slot {
     }
 
     fn refused(&self) -> Result<Channel, NotConnected> {
-        *self.refused_at.lock().unpoisoned() = Some(Instant::now());
+        *self.refused_at.lock() = Some(Instant::now());
         Err(NotConnected)
     }
 
     fn is_refused(&self, now: Instant) -> bool {
-        let refused_at = *self.refused_at.lock().unpoisoned();
+        let refused_at = *self.refused_at.lock();
         refused_at.is_some_and(|at| now < at + RECONNECT_BACKOFF)
     }
 }

@@ -7,13 +7,11 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{
-        Mutex, MutexGuard,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
 };
 
-use proto::{BrokerName, hop::CallId, internal::Unpoisoned, session};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{BrokerName, hop::CallId, session};
 use tokio::sync::watch;
 
 /// Reports kept per broker group. If a session misses evicted ones, the leader treats them as late,
@@ -44,7 +42,7 @@ impl DeliveryReports {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerName, ReportLog>> {
-        self.log.lock().unpoisoned()
+        self.log.lock()
     }
 
     /// Allocates the id of a new call.
@@ -101,7 +99,7 @@ mod tests {
     }
 
     fn report(call: u64) -> session::Answer {
-        session::Answer { call, passed: 1, read: true }
+        session::Answer { call, passed: 1, read: true, delivery_id: None }
     }
 
     fn calls(reports: &[session::Answer]) -> Vec<u64> {

@@ -12,7 +12,7 @@ use prost::Message as _;
 use proto::{
     BrokerName, ReceiptHandle,
     clock::wall_now,
-    hop::{CallId, DELIVERY_REPORT},
+    hop::CallId,
     session,
     v2::{self, ReceiveMessageResponse, receive_message_response::Content},
 };
@@ -57,7 +57,10 @@ impl Drop for ReceiveCall {
     fn drop(&mut self) {
         let Self { id, passed, read, .. } = *self;
         if !self.settled {
-            self.reports.push(&self.group, session::Answer { call: id.number, passed, read });
+            self.reports.push(
+                &self.group,
+                session::Answer { call: id.number, passed, read, delivery_id: None },
+            );
         }
     }
 }
@@ -115,11 +118,8 @@ impl Stream for TrackedStream {
             None => {
                 self.call.read = true;
                 if let Some(id) = self.delivery_id.take().filter(|_| !self.truncated) {
-                    let call = id | DELIVERY_REPORT;
-                    let passed = self.call.passed;
-                    self.call
-                        .reports
-                        .push(&self.call.group, session::Answer { call, passed, read: true });
+                    let report = session::Answer::of_delivery(id, self.call.passed);
+                    self.call.reports.push(&self.call.group, report);
                 }
                 // A response without messages needs no report, unless it was truncated.
                 self.call.settled = self.call.passed == 0 && !self.truncated;
@@ -167,7 +167,7 @@ mod tests {
     }
 
     fn report(passed: u32, read: bool) -> Vec<session::Answer> {
-        vec![session::Answer { call: 0, passed, read }]
+        vec![session::Answer { call: 0, passed, read, delivery_id: None }]
     }
 
     #[test]

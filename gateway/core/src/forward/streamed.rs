@@ -73,12 +73,13 @@ impl Streamed for Acks {
             return None;
         }
 
-        let mut call = AckCall::default();
-        call.request = Some(request.clone());
-        call.timeout_ms = millis(caller.remaining(Instant::now()));
-        call.broker_name = group.as_str().to_owned();
-        call.grant = grant(caller);
-        Some(call)
+        Some(AckCall {
+            request: Some(request.clone()),
+            timeout_ms: millis(caller.remaining(Instant::now())),
+            broker_name: group.as_str().to_owned(),
+            grant: grant(caller),
+            ..Default::default()
+        })
     }
 
     async fn open(

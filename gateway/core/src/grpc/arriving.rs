@@ -1,12 +1,10 @@
 //! The budget for gRPC requests that have partly arrived, so that a client cannot fill the memory
 //! with many that are each within their limit.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard},
-};
+use std::{net::SocketAddr, sync::Arc};
 
-use proto::{internal::Unpoisoned, limits::GRPC_BYTES};
+use parking_lot::{Mutex, MutexGuard};
+use proto::limits::GRPC_BYTES;
 use tonic::Status;
 
 use crate::capacity::shares::Shares;
@@ -31,7 +29,7 @@ impl Arriving {
     }
 
     fn lock(&self) -> MutexGuard<'_, Shares> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 }
 

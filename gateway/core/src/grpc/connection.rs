@@ -7,7 +7,7 @@ use std::{
     future::{pending, poll_fn, ready},
     io,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll},
 };
 
@@ -20,7 +20,8 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::ErrorChain;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch},
@@ -146,7 +147,7 @@ async fn serve(
         } else if is_client && is_diverted(&diversion, &request) {
             ready(Ok(Status::unavailable(diversion::REASON).into_http())).boxed()
         } else {
-            call(&mut service.lock().unpoisoned(), request, is_short)
+            call(&mut service.lock(), request, is_short)
         };
         response.map_ok(|response| counted(response, account, permit.and_then(Result::ok)))
     });
@@ -254,7 +255,7 @@ struct Started {
 
 impl Executor {
     fn lock(&self) -> MutexGuard<'_, Started> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 }
 

@@ -47,30 +47,30 @@ impl Forward for AccessPoint {
 
 #[tonic::async_trait]
 impl Acks for AccessPoint {
+    type OpenStream = BoxStream<'static, Result<AckResults, Status>>;
+
     async fn open(
         &self,
         request: Request<Streaming<AckCalls>>,
-    ) -> Result<Response<BoxStream<'static, Result<AckResults, Status>>>, Status> {
-        let frames = self.serve_calls(request, |frame| frame.calls, ack)?.map(|results| {
-            let mut frame = AckResults::default();
-            frame.results = results;
-            Ok(frame)
-        });
+    ) -> Result<Response<Self::OpenStream>, Status> {
+        let frames = self
+            .serve_calls(request, |frame| frame.calls, ack)?
+            .map(|results| Ok(AckResults { results }));
         Ok(Response::new(frames.boxed()))
     }
 }
 
 #[tonic::async_trait]
 impl ClassicCalls for AccessPoint {
+    type OpenStream = BoxStream<'static, Result<CallResults, Status>>;
+
     async fn open(
         &self,
         request: Request<Streaming<Calls>>,
-    ) -> Result<Response<BoxStream<'static, Result<CallResults, Status>>>, Status> {
-        let frames = self.serve_calls(request, |frame| frame.calls, classic)?.map(|results| {
-            let mut frame = CallResults::default();
-            frame.results = results;
-            Ok(frame)
-        });
+    ) -> Result<Response<Self::OpenStream>, Status> {
+        let frames = self
+            .serve_calls(request, |frame| frame.calls, classic)?
+            .map(|results| Ok(CallResults { results }));
         Ok(Response::new(frames.boxed()))
     }
 
@@ -86,10 +86,12 @@ impl ClassicCalls for AccessPoint {
         response.await.map(Response::new).map_err(|error| status::refusal(&error))
     }
 
+    type RoundsStream = BoxStream<'static, Result<RoundResult, Status>>;
+
     async fn rounds(
         &self,
         request: Request<Streaming<Round>>,
-    ) -> Result<Response<BoxStream<'static, Result<RoundResult, Status>>>, Status> {
+    ) -> Result<Response<Self::RoundsStream>, Status> {
         let results = self.serve_calls(request, |round| vec![round], round)?;
         Ok(Response::new(results.flat_map(stream::iter).map(Ok).boxed()))
     }
@@ -171,11 +173,7 @@ async fn ack(gateway: AccessPoint, node: Caller, call: AckCall) -> AckResult {
     };
     let response = response.await;
 
-    let mut result = AckResult::default();
-    result.id = id;
-    result.error = response.as_ref().err().map(error);
-    result.response = response.ok();
-    result
+    AckResult { id, error: response.as_ref().err().map(error), response: response.ok() }
 }
 
 async fn classic(gateway: AccessPoint, node: Caller, call: Call) -> CallResult {
@@ -188,11 +186,7 @@ async fn classic(gateway: AccessPoint, node: Caller, call: Call) -> CallResult {
         response.await.map_err(|error| status::refusal(&error))
     };
     let response = response.await;
-    let mut result = CallResult::default();
-    result.id = id;
-    result.error = response.as_ref().err().map(error);
-    result.response = response.ok();
-    result
+    CallResult { id, error: response.as_ref().err().map(error), response: response.ok() }
 }
 
 /// What is refused here is left out of the round, and its retry gets the reason.

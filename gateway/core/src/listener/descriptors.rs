@@ -1,6 +1,6 @@
 //! The budget of file descriptors: clients never take those that storage and peers need.
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::limits::PEER_DESCRIPTOR_SHARE;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;

@@ -13,15 +13,9 @@
 //! A gRPC client that no address admits backs off for up to two minutes, and would miss a failover.
 //! So it is refused only during a part of each [`CYCLE`].
 
-use std::{
-    collections::HashSet,
-    io,
-    net::IpAddr,
-    sync::{Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{collections::HashSet, io, net::IpAddr, time::Duration};
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
     sync::watch,
@@ -140,7 +134,7 @@ impl Diversion {
     }
 
     fn client_hosts(&self) -> MutexGuard<'_, HashSet<IpAddr>> {
-        self.client_hosts.lock().unpoisoned()
+        self.client_hosts.lock()
     }
 }
 

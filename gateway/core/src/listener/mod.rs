@@ -16,7 +16,7 @@ mod slots;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::Stream;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc,

@@ -2,15 +2,14 @@
 
 use std::{
     net::SocketAddr,
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use prometheus_client::{
     metrics::{counter::Counter, family::Family},
     registry::Registry,
 };
-use proto::internal::Unpoisoned;
 use tracing::warn;
 
 /// Each cause is logged at most once in this interval.
@@ -68,7 +67,7 @@ impl Refusals {
     }
 
     pub(super) fn record(&self, cause: Cause, peer: SocketAddr) {
-        let mut logged = self.logged.lock().unpoisoned();
+        let mut logged = self.logged.lock();
         let earlier = self.counters.get_or_create(&cause.label()).inc();
         let last = &mut logged[cause as usize];
         if last.is_none_or(|(at, _)| at.elapsed() >= WARNING_INTERVAL) {

@@ -1,14 +1,9 @@
 //! The connection limit of a port. At the limit, a new connection takes the place of the oldest one
 //! that has not begun a request, so that silent connections keep nobody out.
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     time::timeout,
@@ -40,7 +35,7 @@ impl Slots {
     }
 
     fn lock(&self) -> MutexGuard<'_, Evictable> {
-        self.evictable.lock().unpoisoned()
+        self.evictable.lock()
     }
 
     /// A slot for a new connection; `None` if it is refused.

@@ -1,7 +1,7 @@
 //! Reports this build in a server's log, status and metrics.
 
 use prometheus_client::{metrics::gauge::ConstGauge, registry::Registry};
-use proto::{admin::BuildInfo, internal::build_info};
+use proto::{admin::BuildInfo, build_info};
 use serde_json::{Value, json};
 
 /// Writes the first line of the log of `program`.

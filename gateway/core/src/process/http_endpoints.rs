@@ -14,7 +14,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::net::TcpListener;
 use tracing::debug;
 

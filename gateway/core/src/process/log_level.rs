@@ -3,15 +3,10 @@
 //! The level applies to our own crates; libraries keep the level from `tracing.filter`. It lasts
 //! until the next change or the end of the process.
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex},
-};
+use std::{fmt, sync::Arc};
 
-use proto::{
-    internal::Unpoisoned,
-    v2::{ChangeLogLevelRequest, ChangeLogLevelResponse, change_log_level_request::Level},
-};
+use parking_lot::Mutex;
+use proto::v2::{ChangeLogLevelRequest, ChangeLogLevelResponse, change_log_level_request::Level};
 use tonic::Status;
 use tracing::info;
 
@@ -44,7 +39,7 @@ impl LogLevel {
 
     /// The directives in effect.
     pub(crate) fn filter(&self) -> String {
-        self.current.lock().unpoisoned().clone()
+        self.current.lock().clone()
     }
 
     /// Handles the `ChangeLogLevel` RPC.
@@ -65,7 +60,7 @@ impl LogLevel {
         let Some(reload) = &self.reload else {
             return Err(Status::failed_precondition("the log level of this process is fixed"));
         };
-        let mut current = self.current.lock().unpoisoned();
+        let mut current = self.current.lock();
         let filter = directives(&self.configured, name(level));
         reload(&filter).map_err(Status::internal)?;
         *current = filter;
@@ -123,12 +118,12 @@ mod tests {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let recorded = Arc::clone(&seen);
         let level = LogLevel::new("info,openraft=error", move |directives| {
-            recorded.lock().unwrap().push(directives.to_owned());
+            recorded.lock().push(directives.to_owned());
             Ok(())
         });
         let response = level.handle(request(Level::Debug.into())).unwrap();
         assert!(response.remark.contains("debug"));
-        let seen = seen.lock().unwrap();
+        let seen = seen.lock();
         assert!(seen[0].starts_with("info,openraft=error,"), "{seen:?}");
         assert!(seen[0].contains("broker=debug") && seen[0].contains("namesrv=debug"));
     }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tracing::warn;

@@ -2,11 +2,11 @@
 
 use std::{
     collections::HashMap,
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
-use proto::{ConsumerGroup, internal::Unpoisoned, session::GroupSettings};
+use parking_lot::Mutex;
+use proto::{ConsumerGroup, session::GroupSettings};
 use tracing::warn;
 
 use crate::{
@@ -28,14 +28,14 @@ pub(crate) struct GroupSettingsCache(Mutex<HashMap<ConsumerGroup, (Instant, Grou
 impl GroupSettingsCache {
     /// The cached settings, and whether they are still fresh.
     fn get(&self, group: &ConsumerGroup, now: Instant) -> Option<(GroupSettings, bool)> {
-        let groups = self.0.lock().unpoisoned();
+        let groups = self.0.lock();
         let (until, settings) = groups.get(group)?;
         Some((settings.clone(), now < *until))
     }
 
     /// Stores the settings that a leader reported.
     pub(crate) fn put(&self, group: ConsumerGroup, settings: GroupSettings) {
-        let mut groups = self.0.lock().unpoisoned();
+        let mut groups = self.0.lock();
         if groups.len() >= GROUPS_MAX {
             groups.clear();
         }

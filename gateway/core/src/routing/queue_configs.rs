@@ -3,15 +3,14 @@
 
 use std::{
     collections::HashMap,
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use proto::{
     BrokerName, Topic,
     admin::{ListQueueConfigsRequest, QueueConfig},
-    internal::Unpoisoned,
 };
 use tonic::metadata::MetadataMap;
 
@@ -65,7 +64,7 @@ impl QueueConfigCache {
         route: &TopicRoute,
         group: &BrokerName,
     ) -> Option<QueueConfig> {
-        let cache = || self.0.lock().unpoisoned();
+        let cache = || self.0.lock();
         let key = (route.topic.clone(), group.clone());
         let known = cache().get(&key).cloned();
         let is_fresh = known.as_ref().is_some_and(|(at, config)| {
@@ -97,8 +96,7 @@ pub(super) async fn fetch(
     let retry = Retry::Idempotent;
     let hold = LEADER_TIMEOUT;
     let context = ForwardContext { caller, metadata, group, retry, hold, can_reroute: true };
-    let mut request = ListQueueConfigsRequest::default();
-    request.topic = topic.to_string();
+    let request = ListQueueConfigsRequest { topic: topic.to_string(), ..Default::default() };
     let call = Box::pin(forwarder.call::<QueueConfigs>(&context, request));
     tokio::time::timeout(LEADER_TIMEOUT, call).await.ok()?.ok()?.queues.pop()
 }

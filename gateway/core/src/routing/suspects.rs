@@ -5,14 +5,12 @@
 
 use std::{
     collections::HashMap,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 
-use proto::{BrokerName, internal::Unpoisoned};
+use parking_lot::Mutex;
+use proto::BrokerName;
 
 /// How long a group is skipped before one request probes it again.
 const SKIP_DURATION: Duration = Duration::from_secs(3);
@@ -36,14 +34,14 @@ impl Suspects {
     /// Records that the group's leader of this term did not respond.
     pub(crate) fn add(&self, group: &BrokerName, term: u64, now: Instant) {
         let suspicion = Suspicion { until: now + SKIP_DURATION, term };
-        self.groups.lock().unpoisoned().insert(group.clone(), suspicion);
+        self.groups.lock().insert(group.clone(), suspicion);
         self.any.store(true, Ordering::Release);
     }
 
     /// Records that the group responded.
     pub(crate) fn clear(&self, group: &BrokerName) {
         if self.any.load(Ordering::Acquire) {
-            let mut groups = self.groups.lock().unpoisoned();
+            let mut groups = self.groups.lock();
             groups.remove(group);
             self.any.store(!groups.is_empty(), Ordering::Release);
         }
@@ -61,7 +59,7 @@ impl Suspects {
         if !self.any.load(Ordering::Acquire) {
             return false;
         }
-        let mut groups = self.groups.lock().unpoisoned();
+        let mut groups = self.groups.lock();
         let Some(suspicion) = groups.get_mut(group).filter(|suspicion| suspicion.term == term)
         else {
             return false;

@@ -6,17 +6,17 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, RwLock,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use futures::{StreamExt, stream::FuturesUnordered};
+use parking_lot::RwLock;
 use proto::{
     BrokerName, Topic,
     admin::{QueueConfig, TopicKeys},
-    internal::Unpoisoned,
 };
 
 use super::queue_configs;
@@ -66,7 +66,7 @@ impl KeyCache {
         if !self.has_keys.load(Ordering::Relaxed) {
             return None;
         }
-        self.entries.read().unpoisoned().get(topic)?.keys.clone()
+        self.entries.read().get(topic)?.keys.clone()
     }
 
     /// The keys of the topic's version in the directory, if they were fetched already.
@@ -122,11 +122,11 @@ impl KeyCache {
     }
 
     fn entry(&self, topic: &Topic) -> Option<Entry> {
-        self.entries.read().unpoisoned().get(topic).cloned()
+        self.entries.read().get(topic).cloned()
     }
 
     fn update(&self, topic: &Topic, change: impl FnOnce(&mut Entry)) -> Entry {
-        let mut entries = self.entries.write().unpoisoned();
+        let mut entries = self.entries.write();
         if entries.len() >= ENTRIES {
             entries.clear();
         }

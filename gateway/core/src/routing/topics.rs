@@ -2,12 +2,13 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures::future::join_all;
-use proto::{BrokerName, Topic, internal::Unpoisoned};
+use parking_lot::Mutex;
+use proto::{BrokerName, Topic};
 use tonic::metadata::MetadataMap;
 
 use crate::{
@@ -35,13 +36,13 @@ pub(crate) struct TopicCache(Mutex<HashMap<Topic, (Instant, Arc<TopicRoute>)>>);
 
 impl TopicCache {
     fn get(&self, topic: &Topic, now: Instant) -> Option<Arc<TopicRoute>> {
-        let cache = self.0.lock().unpoisoned();
+        let cache = self.0.lock();
         let (until, route) = cache.get(topic)?;
         (now < *until).then(|| Arc::clone(route))
     }
 
     fn put(&self, route: &Arc<TopicRoute>, now: Instant) {
-        let mut cache = self.0.lock().unpoisoned();
+        let mut cache = self.0.lock();
         if cache.len() >= TOPICS_MAX {
             cache.clear();
         }

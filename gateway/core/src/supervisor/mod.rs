@@ -18,7 +18,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use sd_notify::NotifyState;
 use tracing::debug;
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 
 pub(crate) use self::runtime_files::record_reload;
 pub use self::{

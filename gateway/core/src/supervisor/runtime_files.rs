@@ -3,7 +3,7 @@
 
 use std::{fs, path::PathBuf, process};
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tracing::warn;
 
 use super::{is_listening, one_line};

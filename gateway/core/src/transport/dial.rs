@@ -3,13 +3,13 @@
 use std::{
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::Mutex;
+use proto::ErrorChain;
 use proto::{
     address::{join_address, strip_brackets},
     net,
@@ -64,7 +64,7 @@ impl Transport {
     /// is no receiver, they go to the listener.
     pub(crate) fn listen_in_process(&self) -> mpsc::UnboundedReceiver<InProcessConnection> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        *self.0.in_process.lock().unpoisoned() = Some(sender);
+        *self.0.in_process.lock() = Some(sender);
         receiver
     }
 
@@ -82,7 +82,7 @@ impl Transport {
     /// This node's server, if it is running and `uri` has its advertised address.
     fn own_server(&self, uri: &Uri) -> Option<OwnServer> {
         let address = self.own_listener(uri)?;
-        let sender = self.0.in_process.lock().unpoisoned().clone();
+        let sender = self.0.in_process.lock().clone();
         let connections = sender.filter(|sender| !sender.is_closed())?;
         Some(OwnServer { connections, address, is_authenticated: self.keys().secret.is_some() })
     }
@@ -190,7 +190,7 @@ impl Transport {
 
 /// Whether a message may be logged again. If so, notes that it was.
 fn is_due(last_logged: &Mutex<Option<Instant>>) -> bool {
-    let mut last_logged = last_logged.lock().unpoisoned();
+    let mut last_logged = last_logged.lock();
     let is_due = last_logged.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
     if is_due {
         *last_logged = Some(Instant::now());

@@ -19,12 +19,12 @@ use std::{
     net::SocketAddr,
     panic::AssertUnwindSafe,
     path::PathBuf,
-    sync::{Arc, Mutex, OnceLock, RwLock},
+    sync::{Arc, OnceLock},
     time::Instant,
 };
 
+use parking_lot::{Mutex, RwLock};
 use prometheus_client::registry::Registry;
-use proto::internal::Unpoisoned;
 use tokio::sync::mpsc;
 
 use self::expiry::{Expiry, ExpiryMetric};
@@ -132,7 +132,7 @@ impl Transport {
 
     fn install(&self, keys: Keys) {
         keys.expiry.export(&self.0.expiry_metric);
-        *self.0.keys.write().unpoisoned() = Arc::new(keys);
+        *self.0.keys.write() = Arc::new(keys);
     }
 
     pub(crate) fn register_metrics(&self, registry: &mut Registry) {
@@ -145,7 +145,7 @@ impl Transport {
     }
 
     pub(crate) fn keys(&self) -> Arc<Keys> {
-        Arc::clone(&self.0.keys.read().unpoisoned())
+        Arc::clone(&self.0.keys.read())
     }
 }
 

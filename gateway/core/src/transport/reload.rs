@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     task::spawn_blocking,

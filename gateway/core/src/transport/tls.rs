@@ -188,6 +188,7 @@ impl Identity {
 }
 
 fn provider() -> Arc<CryptoProvider> {
+    #[expect(deprecated, reason = "the other provider is a second cryptography library to compile")]
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

@@ -131,9 +131,8 @@ pub(super) async fn describe_clients(
     broker: &BrokerName,
     group: &str,
 ) -> Result<DescribeClientsResponse, Rejection> {
-    let mut request = DescribeClientsRequest::default();
-    request.broker_name = broker.to_string();
-    request.group = group.to_owned();
+    let request =
+        DescribeClientsRequest { broker_name: broker.to_string(), group: group.to_owned() };
     Ok(admin!(call, admin.describe_clients, request))
 }
 

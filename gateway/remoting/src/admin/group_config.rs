@@ -6,8 +6,8 @@ use gateway_core::status::remoting::Rejection;
 use proto::{
     ConsumerGroup,
     admin::{ExponentialBackoff, GroupConfig, GroupOptions, GroupSpec, RetryBackoff},
-    internal::spec::attribute_changes,
     lite::AttributeMap,
+    spec::attribute_changes,
 };
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -100,13 +100,16 @@ impl SubscriptionGroupConfig {
             )));
         }
 
-        let mut change = GroupSpec::default();
-        change.group = group;
-        // Tools send `false` also if their user has not named it.
-        change.fifo = Some(self.consume_message_orderly == Some(true) || before.fifo());
-        change.max_attempts = Some(retries + 1);
-        change.backoff =
-            Some(self.group_retry_policy.map_or(Ok(Default::default()), RetryPolicy::backoff)?);
+        let mut change = GroupSpec {
+            group,
+            // Tools send `false` also if their user has not named it.
+            fifo: Some(self.consume_message_orderly == Some(true) || before.fifo()),
+            max_attempts: Some(retries + 1),
+            backoff: Some(
+                self.group_retry_policy.map_or(Ok(Default::default()), RetryPolicy::backoff)?,
+            ),
+            ..Default::default()
+        };
 
         let mut stored = Map::new();
         for (name, default) in informational() {

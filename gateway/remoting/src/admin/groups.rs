@@ -11,9 +11,9 @@ use proto::{
         ListGroupOptionsRequest, ListGroupsRequest, ListSpecsRequest, PutGroupOptionsRequest,
         change_request::Change,
     },
-    internal::spec::StoredGroup,
     lite::AttributeMap,
     remoting::{self, json::constant},
+    spec::StoredGroup,
     users::Permission,
 };
 use serde::Deserialize;
@@ -71,9 +71,7 @@ async fn put_all(call: &mut Call, groups: Vec<SubscriptionGroupConfig>) -> Outco
 }
 
 fn alter(change: GroupSpec) -> AlterSpecRequest {
-    let mut request = AlterSpecRequest::default();
-    request.group = Some(change);
-    request
+    AlterSpecRequest { group: Some(change), ..Default::default() }
 }
 
 #[derive(Deserialize)]
@@ -160,11 +158,8 @@ async fn delete_one(
     if with_offsets {
         admin!(call, admin.change, ChangeRequest { change: Some(Change::DeleteGroup(group)) });
     } else {
-        let mut options = GroupOptions::default();
-        options.group = group;
-        options.deleted = true;
-        let mut request = PutGroupOptionsRequest::default();
-        request.options = Some(options);
+        let options = GroupOptions { group, deleted: true, ..Default::default() };
+        let request = PutGroupOptionsRequest { options: Some(options) };
         admin!(call, admin.put_group_options, request);
     }
     Ok(())

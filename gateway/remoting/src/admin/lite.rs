@@ -19,9 +19,8 @@ use proto::{
         ListLiteTopicsResponse, ListTopicsRequest, LiteTopicInfo,
     },
     clock::wall_now,
-    internal::lite::AllGroupAttributes,
     limits::LITE_TOPICS,
-    lite::{LiteTopic, TopicAttributes},
+    lite::{AllGroupAttributes, LiteTopic, TopicAttributes},
     scope::Scope,
     users::Permission,
     v2::MessageType,
@@ -379,9 +378,11 @@ impl Listing<'_> {
             ..range
         };
         let mut request = request(call, message).await?;
-        let mut scope = Scope::default();
-        scope.broker = Some(call.broker_group().await?);
-        scope.subscriber = self.subscriber.map(str::to_owned);
+        let scope = Scope {
+            broker: Some(call.broker_group().await?),
+            subscriber: self.subscriber.map(str::to_owned),
+            ..Default::default()
+        };
         scope.write(request.metadata_mut());
         let mut page = call.server.admin.list_lite_topics(request).await?.into_inner();
         page.error.take().map_or(Ok(page), |error| Err(error.into()))

@@ -8,7 +8,7 @@ use proto::{
     acl::Actions,
     classic::{self, Locate, Query, query::By, request::Operation},
     clock::wall_now,
-    remoting::{FRAME_BYTES, HEADER_BYTES, Search, Ticket},
+    remoting::{FRAME_BYTES, HEADER_BYTES, Ticket},
     users::Permission,
 };
 
@@ -38,8 +38,12 @@ pub(crate) async fn query(call: &mut Call) -> Outcome {
     let (by, max_messages) = match call.text("indexType") {
         kind if by_id || kind == "U" => (By::MessageId(text), MESSAGES_PER_ID),
         kind @ ("" | "K" | "T") => {
-            let search = Search::new(text, kind == "T", last_ticket(call.text("lastKey"))?);
-            (By::Key(search.encode()), call.required("maxNum")?)
+            let by_tag = kind == "T";
+            let by = match last_ticket(call.text("lastKey"))? {
+                None if !by_tag => By::Key(text),
+                previous => By::Search(proto::classic::Search { text, by_tag, previous }),
+            };
+            (by, call.required("maxNum")?)
         }
         kind => return Err(Rejection::invalid(format!("the indexType {kind} is not K, T or U"))),
     };

@@ -63,8 +63,10 @@ async fn request<T>(call: &mut Call, message: T) -> Result<Request<T>, Rejection
     if call.server.leaders.own_group().is_none()
         && let Ok(group) = call.broker_group().await
     {
-        let mut scope = Scope::default();
-        scope.cluster = Some(call.server.cluster_of(&group)).filter(|name| !name.is_empty());
+        let scope = Scope {
+            cluster: Some(call.server.cluster_of(&group)).filter(|name| !name.is_empty()),
+            ..Default::default()
+        };
         scope.write(request.metadata_mut());
     }
     Ok(request)

@@ -163,11 +163,12 @@ pub(super) async fn traffic(
     topic: &str,
     group: &str,
 ) -> Result<GetTrafficResponse, Rejection> {
-    let mut request = GetTrafficRequest::default();
-    request.broker_name = call.broker_group().await?.to_string();
-    request.kind = kind.into();
-    request.topic = topic.into();
-    request.group = group.into();
+    let request = GetTrafficRequest {
+        broker_name: call.broker_group().await?.to_string(),
+        kind: kind.into(),
+        topic: topic.into(),
+        group: group.into(),
+    };
     Ok(admin!(call, admin.get_traffic, request))
 }
 

@@ -58,11 +58,12 @@ pub(crate) async fn put(call: &mut Call) -> Outcome {
             _ => return Err(remapped()),
         };
     }
-    let mut new = StaticQueues::default();
-    new.scope = scope;
-    new.total = total_queues;
-    new.epoch = epoch;
-    new.logical_ids = by_physical_id.values().copied().collect();
+    let new = StaticQueues {
+        scope,
+        total: total_queues,
+        epoch,
+        logical_ids: by_physical_id.values().copied().collect(),
+    };
     if !by_physical_id.keys().zip(0..).all(|(id, expected)| *id == expected) {
         return Err(Rejection::invalid(
             "the queues of a static topic must be numbered from 0 on each broker",

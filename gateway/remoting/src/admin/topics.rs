@@ -10,12 +10,12 @@ use proto::{
         AlterSpecRequest, ChangeRequest, ListQueueConfigsRequest, QueueConfig, RetireTopic,
         TopicHost, TopicOptions, TopicSpec, UpdateTopicRequest, change_request::Change,
     },
-    internal::spec::{attribute_changes, validate_topic},
     queues::{self, can_read, can_write},
     remoting::{
         self,
         routes::{READ, TEMPLATE_TOPIC, WRITE},
     },
+    spec::{attribute_changes, validate_topic},
     topic_attributes::{self, MIXED},
 };
 use serde::Deserialize;
@@ -120,15 +120,17 @@ async fn validate(
         let why = "a retry topic always has one queue, both permissions and no attributes";
         return if is_unchanged { Ok(None) } else { Err(refuse(why.to_owned())) };
     }
-    let mut options = TopicOptions::default();
-    options.multi_tag = match config.topic_filter_type.as_deref() {
-        None | Some("" | "SINGLE_TAG") => Some(false),
-        Some("MULTI_TAG") => Some(true),
-        Some(other) => return Err(refuse(format!("unknown topicFilterType {other}"))),
+    let options = TopicOptions {
+        multi_tag: match config.topic_filter_type.as_deref() {
+            None | Some("" | "SINGLE_TAG") => Some(false),
+            Some("MULTI_TAG") => Some(true),
+            Some(other) => return Err(refuse(format!("unknown topicFilterType {other}"))),
+        },
+        // Tools send `false` also if their user has not named it, and `updateTopicPerm` always does.
+        order: config.order.filter(|is_ordered| *is_ordered),
+        sys_flag: Some(config.topic_sys_flag.unwrap_or_default()),
+        ..Default::default()
     };
-    // Tools send `false` also if their user has not named it, and `updateTopicPerm` always does.
-    options.order = config.order.filter(|is_ordered| *is_ordered);
-    options.sys_flag = Some(config.topic_sys_flag.unwrap_or_default());
 
     let route = call.server.leaders.view().topic(&topic);
     let broker = call.broker_group().await?;
@@ -145,18 +147,21 @@ async fn validate(
             known => known?.accepts.clone(),
         },
     };
-    let mut host = TopicHost::default();
-    host.broker_name = broker.to_string();
-    host.read_queues = config.read_queue_nums;
-    host.write_queues = Some(write);
-    host.permission = Some(queues::permission(bits & READ != 0, bits & WRITE != 0).into());
-    host.options = Some(options);
-    let mut change = TopicSpec::default();
-    change.topic = topic.to_string();
-    change.accepts = accepts.into_iter().map(Into::into).collect();
-    change.retention_ms = changes.retention_ms;
-    change.attributes = attribute_changes(&changes.lite).map_err(Rejection::invalid)?;
-    change.hosts = vec![host];
+    let host = TopicHost {
+        broker_name: broker.to_string(),
+        read_queues: config.read_queue_nums,
+        write_queues: Some(write),
+        permission: Some(queues::permission(bits & READ != 0, bits & WRITE != 0).into()),
+        options: Some(options),
+    };
+    let change = TopicSpec {
+        topic: topic.to_string(),
+        accepts: accepts.into_iter().map(Into::into).collect(),
+        retention_ms: changes.retention_ms,
+        attributes: attribute_changes(&changes.lite).map_err(Rejection::invalid)?,
+        hosts: vec![host],
+        ..Default::default()
+    };
     validate_topic(&change).map_err(Rejection::invalid)?;
     Ok(Some(change))
 }
@@ -180,11 +185,7 @@ pub(super) fn has_moved_away(host: &QueueConfig) -> bool {
 }
 
 pub(super) async fn write(call: &mut Call, changes: Vec<TopicSpec>) -> Result<(), Rejection> {
-    let request = |change| {
-        let mut request = AlterSpecRequest::default();
-        request.topic = Some(change);
-        request
-    };
+    let request = |change| AlterSpecRequest { topic: Some(change), ..Default::default() };
     alter_all(call, changes.into_iter().map(request).collect()).await
 }
 
@@ -245,10 +246,11 @@ async fn make_read_only(call: &mut Call, hosts: &[QueueConfig]) -> Result<(), Re
 
 /// A request that changes nothing yet of a topic on one broker group.
 pub(super) fn update_of(host: &QueueConfig) -> UpdateTopicRequest {
-    let mut request = UpdateTopicRequest::default();
-    request.topic = host.topic.clone();
-    request.broker_names = vec![host.broker_name.clone()];
-    request
+    UpdateTopicRequest {
+        topic: host.topic.clone(),
+        broker_names: vec![host.broker_name.clone()],
+        ..Default::default()
+    }
 }
 
 /// The settings of one topic, or of all if `topic` is empty, on each broker group.

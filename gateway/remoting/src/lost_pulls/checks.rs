@@ -2,11 +2,11 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
-use proto::{ConsumerGroup, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::ConsumerGroup;
 
 /// Maximum consumer groups that are checked on one connection.
 const MAX_GROUPS: usize = 1024;
@@ -53,7 +53,7 @@ pub(super) enum Check {
 
 impl Checks {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     /// Whether a check is due. If so, it counts as running.

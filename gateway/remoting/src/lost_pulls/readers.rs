@@ -1,11 +1,9 @@
 //! The open connections of this node that have pulled, by consumer group.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard},
-};
+use std::{collections::HashMap, sync::Arc};
 
-use proto::{BrokerName, ConsumerGroup, Queue, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{BrokerName, ConsumerGroup, Queue};
 
 use crate::{
     connection::{Connection, Phase},
@@ -26,7 +24,7 @@ struct Table {
 
 impl Readers {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     pub(crate) fn add(&self, group: &ConsumerGroup, connection: &Arc<Connection>) {

@@ -2,18 +2,17 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use gateway_core::{access_point::AccessPoint, forward::channels::Lane};
+use parking_lot::{Mutex, MutexGuard};
 use proto::{
     BrokerName, ConsumerGroup, Queue, QueueId, classic,
     hop_rpc::{
         FindOpenPullsRequest, WatchReplicaRequest, classic_pulls_client::ClassicPullsClient,
     },
-    internal::Unpoisoned,
 };
 use tokio::{
     sync::watch,
@@ -53,7 +52,7 @@ impl Replicas {
     }
 
     fn watched(&self) -> MutexGuard<'_, HashMap<String, State>> {
-        self.watched.lock().unpoisoned()
+        self.watched.lock()
     }
 
     /// The last crash, if clients may still wait for pulls that it lost.
@@ -139,10 +138,11 @@ impl Replicas {
         group: &ConsumerGroup,
         queues: &[Queue],
     ) -> HashSet<Queue> {
-        let mut request = FindOpenPullsRequest::default();
-        request.broker_name = broker.to_string();
-        request.group = group.to_string();
-        request.queues = to_wire(queues);
+        let mut request = FindOpenPullsRequest {
+            broker_name: broker.to_string(),
+            group: group.to_string(),
+            queues: to_wire(queues),
+        };
 
         let mut addresses = self.addresses(broker);
         addresses.retain(|address| self.watched().get(address) != Some(&State::Unreachable));

@@ -23,9 +23,9 @@ impl ClassicPulls for PullService {
     ) -> Result<Response<WatchReplicaResponse>, Status> {
         let released = self.0.leaders.0.inner.released();
 
-        let mut response = WatchReplicaResponse::default();
-        response.is_releasing = timeout(WATCH_TIME, released).await.is_ok();
-        Ok(Response::new(response))
+        Ok(Response::new(WatchReplicaResponse {
+            is_releasing: timeout(WATCH_TIME, released).await.is_ok(),
+        }))
     }
 
     async fn find_open_pulls(
@@ -38,9 +38,7 @@ impl ClassicPulls for PullService {
         };
 
         let open = self.0.readers.with_open_pulls(&broker, &group, &from_wire(&request.queues));
-        let mut response = FindOpenPullsResponse::default();
-        response.queues = to_wire(&open);
-        Ok(Response::new(response))
+        Ok(Response::new(FindOpenPullsResponse { queues: to_wire(&open) }))
     }
 }
 

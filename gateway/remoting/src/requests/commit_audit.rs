@@ -33,7 +33,7 @@ pub(super) async fn audited(
     let outcome = commit.await;
     let error = outcome.as_ref().err().map(|rejection| {
         let fate = if rejection.is_transient() { Fate::Unknown } else { Fate::Rejected };
-        Error { fate: fate.into(), message: rejection.remark.clone() }
+        Error { fate: fate.into(), message: rejection.remark.clone(), ..Default::default() }
     });
     record.new = outcome.is_ok().then(|| at_queue(offset.into()));
     record.end(error.as_ref());

@@ -1,9 +1,9 @@
 //! Delays a round briefly for the producers that the previous one has just acknowledged. See
-//! [`proto::internal::linger`].
+//! [`proto::linger`].
 
 use std::time::{Duration, Instant};
 
-use proto::internal::linger::{ENOUGH_SENDS, MAX_WAIT};
+use proto::linger::{ENOUGH_SENDS, MAX_WAIT};
 use tokio::sync::oneshot;
 
 /// One in this many of the acknowledged producers is not waited for.

@@ -8,7 +8,7 @@ use gateway_core::routing::placement::owner_by_key;
 use proto::{
     BrokerName, QueueId,
     admin::{Deduplication, TopicKeys},
-    internal::placement::DedupRule,
+    placement::DedupRule,
 };
 
 use super::prepare::{Content, Prepared};

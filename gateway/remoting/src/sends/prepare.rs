@@ -71,8 +71,7 @@ impl Content {
     }
 
     pub(super) fn to_round_send(&self) -> RoundSend {
-        let mut send = RoundSend::default();
-        send.send = Some(self.to_wire());
+        let mut send = RoundSend { send: Some(self.to_wire()), ..Default::default() };
         if let Self::Plain(message) = self {
             let summary = send.plain.insert(PlainSummary::default());
             summary.body_bytes = message.body_len as u64;

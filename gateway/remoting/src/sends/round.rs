@@ -50,8 +50,7 @@ pub(super) async fn store(
     let Some(deadline) = batches.iter().map(deadline).min() else { return Outcome::default() };
     // The leader stores adjacent sends to a queue with one command.
     batches.sort_by(|one, other| one.lane.queue.cmp(&other.lane.queue));
-    let mut round = Round::default();
-    round.batches = batches.iter().map(to_wire).collect();
+    let mut round = Round { batches: batches.iter().map(to_wire).collect(), ..Default::default() };
     let result = match local {
         Some(local) => Ok(local.store_round(round.batches, deadline).await),
         None => {
@@ -70,11 +69,12 @@ pub(super) async fn store(
 }
 
 fn to_wire(batch: &Batch) -> SendBatch {
-    let mut encoded = SendBatch::default();
-    encoded.queue = wire(&batch.lane.queue);
-    encoded.client_id = batch.first_call().client_id();
-    encoded.sends = batch.sends.iter().map(|send| send.prepared.content.to_round_send()).collect();
-    encoded
+    SendBatch {
+        queue: wire(&batch.lane.queue),
+        client_id: batch.first_call().client_id(),
+        sends: batch.sends.iter().map(|send| send.prepared.content.to_round_send()).collect(),
+        ..Default::default()
+    }
 }
 
 /// Lets the leader check the permissions again, since it may know of a change that this node does not.

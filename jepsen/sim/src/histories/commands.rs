@@ -54,15 +54,11 @@ impl Command {
     async fn execute(self, group: Group<()>) -> Result<u64, Status> {
         let regions = Regions::of(&group);
         if self.verb == Verb::Switch {
-            let mut request = SwitchRequest::default();
-            request.force = self.force;
-            request.dry_run = self.dry_run;
+            let request = SwitchRequest { force: self.force, dry_run: self.dry_run };
             return regions.switch(request).await.map(|_| 0);
         }
 
-        let mut request = PromoteRequest::default();
-        request.force = self.force;
-        request.dry_run = self.dry_run;
+        let request = PromoteRequest { force: self.force, dry_run: self.dry_run };
         let response = if self.verb == Verb::Promote {
             regions.promote(request, failover_commands()).await?
         } else {

@@ -1,13 +1,10 @@
 //! Records the acknowledged writes and the removed members of all histories.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::{
-    internal::Unpoisoned,
-    standby_rpc::{Membership, Promotion},
-};
+use parking_lot::{Mutex, MutexGuard};
+use proto::standby_rpc::{Membership, Promotion};
 use raft::NodeId;
 
 use super::machine::{Machine, Region};
@@ -45,7 +42,7 @@ impl Ledger {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unpoisoned()
+        self.inner.lock()
     }
 
     pub(super) fn has_group(&self) -> bool {

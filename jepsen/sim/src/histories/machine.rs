@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::{fmt, fs};
 
 use commitlog::SimDisk;
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
+use proto::registry::Member;
 use proto::standby_rpc::{GetStatusResponse, Replica, Standing, View};
-use proto::{internal::Unpoisoned, registry::Member};
 use raft::internal::Regions;
 use raft::{Group, NodeId, Role};
 use tokio::sync::mpsc::UnboundedSender;
@@ -138,11 +139,11 @@ impl Machine {
     }
 
     pub(super) fn data(&self) -> MutexGuard<'_, Data> {
-        self.data.lock().unpoisoned()
+        self.data.lock()
     }
 
     pub(super) fn process(&self) -> MutexGuard<'_, Process> {
-        self.process.lock().unpoisoned()
+        self.process.lock()
     }
 
     pub(super) fn erase(&self) {

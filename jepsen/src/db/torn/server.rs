@@ -9,7 +9,7 @@ use std::ffi::OsStr;
 use std::fs::Metadata;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use fuser::{
@@ -17,7 +17,7 @@ use fuser::{
     LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyData, ReplyDirectory, ReplyEmpty,
     ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{FallocateFlags, Mode};
 
 use super::volume::Volume;
@@ -43,7 +43,7 @@ impl Server {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     /// Blocks all further syncs.

@@ -1,12 +1,13 @@
 //! One model run per workload.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use jepsen::generator::{
     Administrator, Committer, Consumer, Delays, Generator, Keys, Ledger, Member, Presence,
     Producer, Reader, Tenant, TransactionChecks, TransactionProducer,
 };
 use jepsen::history::{Group, Limits, MinCoverage, Plan, Queue, Workload};
+use parking_lot::Mutex;
 
 use super::{History, SECOND, run};
 

@@ -19,9 +19,6 @@ use thiserror::Error;
 use super::InvalidFilter;
 use crate::limits;
 
-#[doc(hidden)]
-pub use self::SqlErrorKind as Flaw;
-
 /// A parsed expression, ready to be applied to any number of messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expression(Node);

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use openraft::ChangeMembers;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::time::{Instant, sleep};
 
 use super::changer::{Changer, ExpectedRole};

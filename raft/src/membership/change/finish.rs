@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::lock::ChangeLock;

@@ -1,11 +1,12 @@
 //! Handles join requests from new nodes, and assigns an id to those that have none.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::{internal::Unpoisoned, raft_rpc as rpc};
+use parking_lot::Mutex;
+use proto::raft_rpc as rpc;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
@@ -70,7 +71,7 @@ impl JoinHandler {
     fn pending(&self, wanted: impl Fn(&PendingNode) -> bool) -> Vec<WaitingNode> {
         let now = Instant::now();
         let members = self.local.members().borrow().clone();
-        let mut pending = self.pending.lock().unpoisoned();
+        let mut pending = self.pending.lock();
         pending.retain(|node, entry| {
             now < entry.requested_at + PENDING_TTL && !members.contains_key(node)
         });
@@ -150,7 +151,7 @@ impl JoinHandler {
         };
         let ready = matches!(info.data_state, DataState::Adopted(_));
         let entry = PendingNode { node, requested_at: Instant::now(), ready };
-        let before = self.pending.lock().unpoisoned().insert(info.node, entry);
+        let before = self.pending.lock().insert(info.node, entry);
         if ready && before.is_none_or(|before| !before.ready) {
             tracing::info!(node = %info.node, addr = %from.raft_addr, "a node waits to be added");
         }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use proto::internal::Unpoisoned;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::ChangeError;
@@ -11,13 +10,13 @@ use super::ChangeError;
 pub(crate) struct ChangeLock {
     lock: Arc<Mutex<()>>,
     /// A description of the change that holds the lock.
-    description: Arc<std::sync::Mutex<String>>,
+    description: Arc<parking_lot::Mutex<String>>,
 }
 
 impl ChangeLock {
     pub(crate) fn take(&self, description: &str) -> Result<OwnedMutexGuard<()>, ChangeError> {
         let taken = self.lock.clone().try_lock_owned();
-        let mut holder = self.description.lock().unpoisoned();
+        let mut holder = self.description.lock();
         match taken {
             Ok(guard) => {
                 description.clone_into(&mut holder);
@@ -30,6 +29,6 @@ impl ChangeLock {
     /// The change in progress, if any.
     pub(crate) fn holder(&self) -> Option<String> {
         let free = self.lock.try_lock().is_ok();
-        (!free).then(|| self.description.lock().unpoisoned().clone())
+        (!free).then(|| self.description.lock().clone())
     }
 }

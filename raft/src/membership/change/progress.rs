@@ -1,13 +1,13 @@
 //! Tracks the replication progress and rate of each replica, on the leader.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use commitlog::CommitLog;
 use commitlog::position::{LogIndex, LogOffset, Term};
 use openraft::async_runtime::watch::WatchReceiver as _;
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::lag::Lag;
@@ -107,7 +107,7 @@ pub(crate) struct PositionHistories {
 impl PositionHistories {
     /// The current status of each member except this node.
     pub(crate) fn statuses(&self, presence: &Presence) -> BTreeMap<NodeId, MemberStatus> {
-        let members = self.members.lock().unpoisoned();
+        let members = self.members.lock();
         let status = |(node, track): (&NodeId, &PositionHistory)| {
             (
                 *node,
@@ -123,7 +123,7 @@ impl PositionHistories {
 
     /// A member's position, lag, rate and estimated time to catch up.
     pub(crate) fn of(&self, node: NodeId, leader: NodeId) -> ReplicaProgress {
-        let members = self.members.lock().unpoisoned();
+        let members = self.members.lock();
         let Some(track) = members.get(&node) else { return ReplicaProgress::default() };
         let leader_rate = members.get(&leader).map_or(0, PositionHistory::rate);
         let rate = track.rate();
@@ -168,13 +168,13 @@ impl ProgressTracker {
     /// Refreshes each member's position and lag; with `sample`, also records a rate sample.
     pub(crate) fn refresh(&self, sample: bool) {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let mut ends = self.tracks.ends.lock().unpoisoned();
+        let mut ends = self.tracks.ends.lock();
         if sample {
             ends.truncate(STALE_SAMPLES);
             ends.push_front(metrics.last_log_index.unwrap_or(0));
         }
         let overdue = ends.get(STALE_SAMPLES).copied().min(metrics.last_log_index).map(LogIndex);
-        let mut members = self.tracks.members.lock().unpoisoned();
+        let mut members = self.tracks.members.lock();
         let Some(replication) = metrics.replication else {
             members.clear();
             return;
@@ -241,7 +241,7 @@ mod tests {
         };
         let members = [(leader, track(10 << 20, 0)), (slow, track(10 << 20, 100 << 20))];
         let members = members.into_iter().chain([(fast, track(35 << 20, 100 << 20))]);
-        *tracks.members.lock().unwrap() = members.collect();
+        *tracks.members.lock() = members.collect();
         assert_eq!(tracks.of(slow, leader).eta, None);
         assert_eq!(tracks.of(fast, leader).eta, Some(Duration::from_secs(4)));
         assert_eq!(tracks.of(fast, leader).rate, 35 << 20);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::ChangeMembers;
-use proto::internal::standby::LEVEL;
+use proto::standby::LEVEL;
 use tokio::time::timeout;
 
 use super::changer::Changer;

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::ready;
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::Mutex;
+use proto::ErrorChain;
 use proto::raft_rpc as rpc;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -63,7 +64,7 @@ impl FrameServer {
         }
         let caller = self.authenticate(opening, peer, purpose)?;
         let (current, replaced) = oneshot::channel();
-        self.open.lock().unpoisoned().insert((caller, purpose), current);
+        self.open.lock().insert((caller, purpose), current);
         let serving = async {
             writer.write_u8(purpose as u8).await?;
             writer.flush().await?;

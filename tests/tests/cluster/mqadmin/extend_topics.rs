@@ -23,16 +23,15 @@ async fn until_ok(shell: &Shell<'_>, line: &str) {
 
 /// Creates a topic on broker-a, with options that `updateTopic` has no flag for.
 async fn create(cluster: &Cluster, name: &str, options: TopicOptions) {
-    let mut host = TopicHost::default();
-    host.broker_name = "broker-a".into();
-    host.write_queues = Some(2);
-    host.options = Some(options);
-    let mut topic = TopicSpec::default();
-    topic.topic = name.into();
-    topic.hosts = vec![host];
+    let host = TopicHost {
+        broker_name: "broker-a".into(),
+        write_queues: Some(2),
+        options: Some(options),
+        ..Default::default()
+    };
+    let topic = TopicSpec { topic: name.into(), hosts: vec![host], ..Default::default() };
 
-    let mut request = AlterSpecRequest::default();
-    request.topic = Some(topic);
+    let request = AlterSpecRequest { topic: Some(topic), ..Default::default() };
     let response = cluster.nameservers[0].rpc().admin().alter_spec(request).await;
     assert_eq!(response.expect("a response").into_inner().error, None);
 }
@@ -79,15 +78,11 @@ async fn create_topics(shell: &Shell<'_>) {
         until_ok(shell, line).await;
     }
 
-    let mut options = TopicOptions::default();
-    options.order_conf = Some("broker-a:2".into());
+    let mut options = TopicOptions { order_conf: Some("broker-a:2".into()), ..Default::default() };
     create(shell.0, "conf", options).await;
 
-    let mut queues = StaticQueues::default();
-    queues.total = 2;
-    queues.logical_ids = vec![0, 1];
-    let mut options = TopicOptions::default();
-    options.static_queues = Some(queues);
+    let mut queues = StaticQueues { total: 2, logical_ids: vec![0, 1], ..Default::default() };
+    let options = TopicOptions { static_queues: Some(queues), ..Default::default() };
     create(shell.0, "static", options).await;
 
     // `billing` is created by its use, with a retry and a dead-letter topic.

@@ -128,8 +128,7 @@ async fn one_consumer_group_is_looked_up_without_listing_the_others() {
     for name in ["audit", "billing", "warehouse"] {
         group(&cluster, name, false, 3).await;
     }
-    let mut scope = Scope::default();
-    scope.group = "billing".parse().ok();
+    let scope = Scope { group: "billing".parse().ok(), ..Default::default() };
     let mut request = tonic::Request::new(ListGroupsRequest {});
     scope.write(request.metadata_mut());
     let mut client = cluster.nameservers[0].rpc().admin();

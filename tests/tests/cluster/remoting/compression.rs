@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::io::Read as _;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use parking_lot::Mutex;
+use proto::remoting::Frame;
 use proto::v2::{self, messaging_service_client::MessagingServiceClient};
-use proto::{internal::Unpoisoned, remoting::Frame};
 use raftmq_client::{ClientConfig, SimpleConsumer};
 use tests::classic::Connection;
 use tests::cluster::CATCH_UP;
@@ -94,19 +94,19 @@ async fn bulk_receives_count_decompressed_bytes() {
         let consumer = SimpleConsumer::builder(config, GROUP).subscribe(TOPIC, "*");
         let consumer = consumer.max_batch(MESSAGES).await_duration(Duration::ZERO);
         let consumer = consumer.build().await.expect("it starts");
-        while ids.lock().unpoisoned().len() < MESSAGES {
+        while ids.lock().len() < MESSAGES {
             let messages = consumer.receive(MESSAGES, INVISIBLE).await.expect("a response");
-            let mut largest = largest.lock().unpoisoned();
+            let mut largest = largest.lock();
             *largest = messages.len().max(*largest);
             for message in messages {
                 assert!(*message.body() == plain && message.delivery_attempt() == 1, "{message:?}");
-                assert!(ids.lock().unpoisoned().insert(message.message_id().to_owned()));
+                assert!(ids.lock().insert(message.message_id().to_owned()));
             }
         }
     };
     tokio::time::timeout(TIMEOUT, join_all((0..4).map(consume))).await.expect("none stays hidden");
     assert_growth(&cluster, before, 96).await;
-    assert!(largest.into_inner().unpoisoned() * MIB <= RESPONSE_BYTES);
+    assert!(largest.into_inner() * MIB <= RESPONSE_BYTES);
     cluster.finish().await;
 }
 

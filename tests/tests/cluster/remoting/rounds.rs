@@ -147,13 +147,16 @@ fn batch(grant: Option<u32>) -> SendBatch {
         nonce: 1,
     };
     let message = envelope.message(0, "", "x".into()).unwrap().encode_to_vec();
-    let mut send = RoundSend::default();
-    send.send = Some(classic::Send { messages: vec![message.into()], ..Default::default() });
-    let mut batch = SendBatch::default();
-    batch.queue = Some(classic::Queue { topic: TOPIC.into(), id: 0 });
-    batch.grant = grant;
-    batch.sends = vec![send];
-    batch
+    let send = RoundSend {
+        send: Some(classic::Send { messages: vec![message.into()], ..Default::default() }),
+        ..Default::default()
+    };
+    SendBatch {
+        queue: Some(classic::Queue { topic: TOPIC.into(), id: 0 }),
+        grant,
+        sends: vec![send],
+        ..Default::default()
+    }
 }
 
 /// The access point may not know yet that a user was deleted.
@@ -175,11 +178,13 @@ async fn the_leader_leaves_out_the_batches_of_a_user_that_it_does_not_know() {
         operation: "SendMessage".into(),
         permissions: vec![Permission::topic(TOPIC, Actions::PUB)],
     };
-    let mut round = Round::default();
-    round.timeout_ms = 10_000;
-    round.broker_name = secured.cluster.broker_name.clone();
-    round.grants = vec![deleted.encode_to_vec().into()];
-    round.batches = vec![batch(Some(0)), batch(None), batch(Some(1))];
+    let round = Round {
+        timeout_ms: 10_000,
+        broker_name: secured.cluster.broker_name.clone(),
+        grants: vec![deleted.encode_to_vec().into()],
+        batches: vec![batch(Some(0)), batch(None), batch(Some(1))],
+        ..Default::default()
+    };
     eventually("only the node's own batch is stored", ELECTION, async || {
         let rounds = tokio_stream::once(round.clone());
         let results = ClassicCallsClient::new(as_node.clone()).rounds(rounds).await.unwrap();

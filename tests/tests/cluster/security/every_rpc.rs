@@ -222,8 +222,7 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
 
     // A real resumption begins an epoch and ends all connections of clients, so it comes last.
     let resume = calls.iter().find(|call| call.path == RESUME).expect("the RPC");
-    let mut dry_run = PromoteRequest::default();
-    dry_run.dry_run = true;
+    let dry_run = PromoteRequest { dry_run: true, ..Default::default() };
     let resume_dry_run = Call { request: dry_run.encode_to_vec().into(), ..resume.clone() };
 
     let mut served = std::collections::BTreeSet::new();

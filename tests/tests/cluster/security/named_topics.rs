@@ -40,15 +40,10 @@ async fn a_right_on_the_consumer_group_does_not_reach_a_foreign_topic() {
 
     for (topic, is_refused) in [("foreign", true), ("own", false)] {
         let progress = GroupProgressRequest { group: "billing".into(), topic: topic.into() };
-        let mut list = ListHandoversRequest::default();
-        list.group = "billing".into();
-        list.topic = topic.into();
-        let mut release = ReleaseHandoverRequest::default();
-        release.group = "billing".into();
-        release.topic = topic.into();
-        let mut release_rollout = ReleaseRolloutRequest::default();
-        release_rollout.group = "billing".into();
-        release_rollout.topic = topic.into();
+        let list = ListHandoversRequest { group: "billing".into(), topic: topic.into() };
+        let release = ReleaseHandoverRequest { group: "billing".into(), topic: topic.into() };
+        let release_rollout =
+            ReleaseRolloutRequest { group: "billing".into(), topic: topic.into() };
 
         let failures = [
             admin.group_progress(progress).await.err(),

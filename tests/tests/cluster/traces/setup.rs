@@ -76,20 +76,20 @@ async fn the_rights_on_a_topic_are_enough_and_required() {
 
     let mut host = TopicHost::default();
     host.options.get_or_insert_default().trace = Some(true);
-    let mut change = TopicSpec::default();
-    change.topic = TOPIC.to_owned();
+    let mut change = TopicSpec { topic: TOPIC.to_owned(), ..Default::default() };
     change.hosts.push(host);
-    let mut alter = AlterSpecRequest::default();
-    alter.topic = Some(change);
+    let alter = AlterSpecRequest { topic: Some(change), ..Default::default() };
     let altered = eventually("the user is known", CATCH_UP, async || {
         owner.alter_spec(alter.clone()).await.map_err(|status| status.to_string())
     });
     assert_eq!(altered.await.into_inner().error, None);
 
     secured.admin("sendMessage -t orders -p x -k mine").await;
-    let mut query = QueryTracesRequest::default();
-    query.topic = TOPIC.to_owned();
-    query.key = "mine".to_owned();
+    let query = QueryTracesRequest {
+        topic: TOPIC.to_owned(),
+        key: "mine".to_owned(),
+        ..Default::default()
+    };
     let own = owner.query_traces(query.clone()).await.expect("a response").into_inner();
     assert_eq!((own.events.len(), own.may_have_gaps), (1, false), "{own:?}");
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::future::{Either, Ready, ready};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::operator::{OperatorSecret, TOKEN_HEADER};
 use tonic::{Status, body::Body};
 use tower::{Layer, Service};

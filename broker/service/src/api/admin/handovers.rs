@@ -25,7 +25,5 @@ pub(super) async fn release(
 ) -> Result<ReleaseHandoverResponse, Error> {
     let release =
         broker.handover.release(request.group.parse()?, request.topic.parse()?, deadline());
-    let mut response = ReleaseHandoverResponse::default();
-    response.released = release.await?;
-    Ok(response)
+    Ok(ReleaseHandoverResponse { released: release.await?, ..Default::default() })
 }

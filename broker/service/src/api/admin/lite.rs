@@ -4,8 +4,8 @@ use proto::admin::{
     self, LimitedKind, ListAttributesRequest, ListLiteTopicsRequest, ListLiteTopicsResponse,
     LiteTopicInfo,
 };
-use proto::internal::lite::{AllGroupAttributes, WILDCARD};
 use proto::limits::LITE_TOPICS_LISTED;
+use proto::lite::{AllGroupAttributes, WILDCARD};
 use proto::lite::{GroupAttributes, LiteTopic, TopicAttributes};
 use proto::{ClientId, ConsumerGroup, Topic};
 

@@ -91,9 +91,8 @@ pub(super) fn pages(
 }
 
 fn to_response(broker: &Broker, page: Lost) -> ReadLostMessagesResponse {
-    let mut response = ReadLostMessagesResponse::default();
     let (Lost::Messages(topic, _) | Lost::Unresolved(_, topic, _) | Lost::Gap(topic, _)) = &page;
-    response.topic = topic.to_string();
+    let mut response = ReadLostMessagesResponse { topic: topic.to_string(), ..Default::default() };
 
     let messages = match page {
         Lost::Messages(_, messages) => messages,
@@ -108,8 +107,8 @@ fn to_response(broker: &Broker, page: Lost) -> ReadLostMessagesResponse {
     };
 
     for (found, parts) in messages {
-        let mut message = BrowsedMessage::default();
-        message.stored = Some(stored(broker.name(), found));
+        let mut message =
+            BrowsedMessage { stored: Some(stored(broker.name(), found)), ..Default::default() };
         parts.add_to(&mut message);
         response.messages.push(message);
     }

@@ -177,5 +177,5 @@ pub(super) async fn drain(broker: &Broker, request: DrainRequest) -> DrainRespon
 }
 
 fn error(fate: Fate, message: String) -> WireError {
-    WireError { fate: fate.into(), message }
+    WireError { fate: fate.into(), message, ..Default::default() }
 }

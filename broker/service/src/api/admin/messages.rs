@@ -27,13 +27,9 @@ pub(super) async fn browse(
     broker: &Broker,
     request: BrowseMessagesRequest,
 ) -> Result<BrowseMessagesResponse, Error> {
-    let mut newest_first = ScanMessagesRequest::default();
-    newest_first.query = Some(request);
+    let newest_first = ScanMessagesRequest { query: Some(request), ..Default::default() };
     let page = scan(broker, newest_first).await?;
-    let mut response = BrowseMessagesResponse::default();
-    response.messages = page.messages;
-    response.next = page.next;
-    Ok(response)
+    Ok(BrowseMessagesResponse { messages: page.messages, next: page.next, ..Default::default() })
 }
 
 pub(super) async fn scan(
@@ -58,9 +54,8 @@ pub(super) async fn scan(
         max: most(query.max),
     };
     let page = broker.queries.browse(browse, deadline()).await?;
-    let mut response = ScanMessagesResponse::default();
-    response.next = page.next;
-    response.marks_copies = true;
+    let mut response =
+        ScanMessagesResponse { next: page.next, marks_copies: true, ..Default::default() };
 
     for (found, mut parts) in page.found {
         let queue = Queue { topic: topic.clone(), id: found.queue };
@@ -68,15 +63,17 @@ pub(super) async fn scan(
         // An entry that has expired since it was read could pass for an original.
         let Some(kind) = kind.map_err(|error| store(&error))? else { continue };
 
-        let mut message = BrowsedMessage::default();
-        message.is_copy = kind != EntryKind::Original;
-        message.only_for_group = match kind {
-            EntryKind::Original | EntryKind::CopyForAll => String::new(),
-            EntryKind::CopyFor(group) => group.to_string(),
-            EntryKind::CopyForNobody => DELETED_GROUP.to_owned(),
+        let mut message = BrowsedMessage {
+            is_copy: kind != EntryKind::Original,
+            only_for_group: match kind {
+                EntryKind::Original | EntryKind::CopyForAll => String::new(),
+                EntryKind::CopyFor(group) => group.to_string(),
+                EntryKind::CopyForNobody => DELETED_GROUP.to_owned(),
+            },
+            dead_letter: broker.dead_letters.dead_letter_info(&queue, found.entry.offset)?,
+            stored: Some(stored(broker.name(), found)),
+            ..Default::default()
         };
-        message.dead_letter = broker.dead_letters.dead_letter_info(&queue, found.entry.offset)?;
-        message.stored = Some(stored(broker.name(), found));
         parts.compressed.take_if(|_| !request.with_compressed);
         parts.add_to(&mut message);
         response.messages.push(message);

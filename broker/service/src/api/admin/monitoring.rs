@@ -53,12 +53,12 @@ pub(super) fn traffic(
 }
 
 fn window(count: Count, length: Duration) -> TrafficWindow {
-    let mut window = TrafficWindow::default();
-    window.messages = count.messages;
-    window.bytes = count.bytes;
-    window.calls = count.calls;
-    window.seconds = length.as_secs_f64();
-    window
+    TrafficWindow {
+        messages: count.messages,
+        bytes: count.bytes,
+        calls: count.calls,
+        seconds: length.as_secs_f64(),
+    }
 }
 
 pub(super) async fn clients(
@@ -66,8 +66,7 @@ pub(super) async fn clients(
     request: &DescribeClientsRequest,
 ) -> Result<DescribeClientsResponse, Error> {
     broker.clients.await_announcements().await?;
-    let mut response = DescribeClientsResponse::default();
-    response.is_supported = true;
+    let mut response = DescribeClientsResponse { is_supported: true, ..Default::default() };
     if request.group.is_empty() {
         let registry = broker.clients.registry();
         let producers = registry.iter().filter(|(_, client)| client.group.is_none());
@@ -83,10 +82,8 @@ pub(super) async fn clients(
     let rates = broker.replica.metrics.rates().delivery_rates(&group).into_iter();
     response.deliveries_per_second = rates.map(|(topic, rate)| (topic.to_string(), rate)).collect();
     for (queue, offset) in broker.offsets.pull_offsets(&group) {
-        let mut pull_offset = PullOffset::default();
-        pull_offset.topic = queue.topic.to_string();
-        pull_offset.queue_id = queue.id.0;
-        pull_offset.offset = offset.0;
+        let pull_offset =
+            PullOffset { topic: queue.topic.to_string(), queue_id: queue.id.0, offset: offset.0 };
         response.pull_offsets.push(pull_offset);
     }
     Ok(response)
@@ -95,12 +92,14 @@ pub(super) async fn clients(
 fn describe_grpc<'a>(clients: impl Iterator<Item = (&'a ClientId, &'a Client)>) -> Vec<ClientInfo> {
     let mut found = Vec::new();
     for (id, client) in clients {
-        let mut info = ClientInfo::default();
-        info.client_id = id.to_string();
-        info.address = client.address.clone();
-        info.client_type = client.kind.into();
-        info.language = client.language.clone();
-        info.last_seen_ms_ago = Some(proto::clock::millis(client.last_seen.elapsed()));
+        let mut info = ClientInfo {
+            client_id: id.to_string(),
+            address: client.address.clone(),
+            client_type: client.kind.into(),
+            language: client.language.clone(),
+            last_seen_ms_ago: Some(proto::clock::millis(client.last_seen.elapsed())),
+            ..Default::default()
+        };
         for (topic, filter) in &client.topics {
             let is_sql = matches!(filter, Some(Filter::Sql(_)));
             let filter = v2::FilterExpression {
@@ -117,12 +116,14 @@ fn describe_grpc<'a>(clients: impl Iterator<Item = (&'a ClientId, &'a Client)>) 
 fn classic_producers(broker: &Broker) -> impl Iterator<Item = ClientInfo> {
     let producers = broker.clients.classic.find(|client| !client.producer_groups.is_empty());
     producers.into_iter().map(|(_, client)| {
-        let mut info = ClientInfo::default();
-        info.client_id = client.client_id.clone();
-        info.address = client.address.clone();
-        info.client_type = ClientType::Producer.into();
-        info.language = client.language.clone();
-        info.classic_version = Some(client.version);
+        let mut info = ClientInfo {
+            client_id: client.client_id.clone(),
+            address: client.address.clone(),
+            client_type: ClientType::Producer.into(),
+            language: client.language.clone(),
+            classic_version: Some(client.version),
+            ..Default::default()
+        };
         info.producer_groups.clone_from(&client.producer_groups);
         info
     })

@@ -9,8 +9,8 @@ use proto::admin::{
     MakeSnapshotRequest, MakeSnapshotResponse, NodeStatus, ReplicaComparison, ReplicaInfo,
     RuntimeEntry, TopicFlow,
 };
+use proto::build_info;
 use proto::clock::millis;
-use proto::internal::build_info;
 use proto::{ConsumerGroup, Topic};
 
 use super::local::{LocalAdmin, deadline};
@@ -84,18 +84,20 @@ pub(super) fn describe(broker: &Broker) -> DescribeReplicasResponse {
     let mut build = build_info::current();
     build.feature_level = level::supported_level();
     let settings = broker.replica.shared_settings().into_iter();
-    let mut replica = ReplicaInfo::default();
-    replica.node_id = broker.replica.group.status().node_id.0;
-    replica.build = Some(build);
-    replica.settings = settings.map(|(key, value)| (key.to_owned(), value)).collect();
-    replica.reaches_tier = broker.view.tier.as_ref().is_some_and(|tier| tier.is_usable());
-    replica.has_live_name_servers = true;
-    replica.probes = broker.replica.metrics.address_probes.get();
+    let mut replica = ReplicaInfo {
+        node_id: broker.replica.group.status().node_id.0,
+        build: Some(build),
+        settings: settings.map(|(key, value)| (key.to_owned(), value)).collect(),
+        reaches_tier: broker.view.tier.as_ref().is_some_and(|tier| tier.is_usable()),
+        has_live_name_servers: true,
+        probes: broker.replica.metrics.address_probes.get(),
+        ..Default::default()
+    };
     let down = broker.replica.group.health().borrow().down.clone();
     replica.probes.retain(|probe| down.iter().all(|node| node.0 != probe.node_id));
 
-    let mut group = ReplicaComparison::default();
-    group.broker_name = broker.name().to_string();
+    let mut group =
+        ReplicaComparison { broker_name: broker.name().to_string(), ..Default::default() };
     group.replicas.push(replica);
     let mut response = DescribeReplicasResponse::default();
     response.groups.push(group);
@@ -107,7 +109,7 @@ pub(super) async fn make_snapshot(
     request: MakeSnapshotRequest,
 ) -> MakeSnapshotResponse {
     let refused = |fate: Fate, message: String| {
-        let error = Some(WireError { fate: fate.into(), message });
+        let error = Some(WireError { fate: fate.into(), message, ..Default::default() });
         MakeSnapshotResponse { error, ..Default::default() }
     };
     let name = broker.name().as_str();

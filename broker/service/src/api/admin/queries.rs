@@ -85,24 +85,26 @@ impl LocalAdmin {
         request: TrackRetriesRequest,
     ) -> Result<TrackRetriesResponse, Error> {
         let queue = Queue { topic: request.topic.parse()?, id: QueueId(request.queue_id) };
-        let mut response = TrackRetriesResponse::default();
         let offset = QueueOffset(request.offset);
-        response.tracks = self.broker().queries.track_retries(queue, offset, deadline()).await?;
-        Ok(response)
+        Ok(TrackRetriesResponse {
+            tracks: self.broker().queries.track_retries(queue, offset, deadline()).await?,
+            ..Default::default()
+        })
     }
 
     pub(super) async fn resend(
         &self,
         request: ResendDeadLettersRequest,
     ) -> Result<ResendDeadLettersResponse, Error> {
-        let mut response = ResendDeadLettersResponse::default();
         let group = request.group.parse()?;
-        response.count = self
-            .broker()
-            .dead_letters
-            .resend_dead_letters(group, &request.offsets, deadline())
-            .await?;
-        Ok(response)
+        Ok(ResendDeadLettersResponse {
+            count: self
+                .broker()
+                .dead_letters
+                .resend_dead_letters(group, &request.offsets, deadline())
+                .await?,
+            ..Default::default()
+        })
     }
 
     pub(super) async fn timers(

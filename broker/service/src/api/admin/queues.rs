@@ -46,8 +46,8 @@ pub(crate) async fn list(
     };
 
     let view = broker.view();
-    let mut response = ListQueueConfigsResponse::default();
-    response.feature_level = view.level();
+    let mut response =
+        ListQueueConfigsResponse { feature_level: view.level(), ..Default::default() };
     for topic in only.map_or_else(|| view.topic_names(), |topic| vec![topic]) {
         response.queues.extend(view.read(|state| describe(state, &topic)));
     }
@@ -57,11 +57,13 @@ pub(crate) async fn list(
 fn subscriptions_of(state: &State, topic: &Topic) -> Vec<Subscription> {
     let mut subscriptions = Vec::new();
     for group in state.readers_of(topic) {
-        let mut wire = Subscription::default();
-        wire.topic = topic.to_string();
-        wire.group = group.to_string();
-        wire.since_ms = state.subscribed_since(&group, topic).unwrap_or_default().0;
-        wire.has_consumed = Some(state.has_consumed(&group, topic));
+        let wire = Subscription {
+            topic: topic.to_string(),
+            group: group.to_string(),
+            since_ms: state.subscribed_since(&group, topic).unwrap_or_default().0,
+            has_consumed: Some(state.has_consumed(&group, topic)),
+            ..Default::default()
+        };
         subscriptions.push(wire);
     }
     subscriptions
@@ -69,18 +71,21 @@ fn subscriptions_of(state: &State, topic: &Topic) -> Vec<Subscription> {
 
 pub(super) fn queue_config(state: &State, own: &BrokerName, topic: &TopicState) -> QueueConfig {
     let config = topic.queue_config();
-    let mut wire = QueueConfig::default();
-    wire.topic = topic.name().to_string();
-    wire.broker_name = own.to_string();
-    wire.read_queues = config.counts.read;
-    wire.write_queues = config.counts.write;
-    wire.permission = config.counts.permission.into();
-    wire.last_write_queues = config.last_write;
-    wire.version = topic.config().version;
-    wire.options = state.catalog.options_of_topic(topic.name()).cloned();
-    wire.keys =
-        state.catalog.placement_history(topic.name()).and_then(|history| history.keys.clone());
-    wire
+    QueueConfig {
+        topic: topic.name().to_string(),
+        broker_name: own.to_string(),
+        read_queues: config.counts.read,
+        write_queues: config.counts.write,
+        permission: config.counts.permission.into(),
+        last_write_queues: config.last_write,
+        version: topic.config().version,
+        options: state.catalog.options_of_topic(topic.name()).cloned(),
+        keys: state
+            .catalog
+            .placement_history(topic.name())
+            .and_then(|history| history.keys.clone()),
+        ..Default::default()
+    }
 }
 
 pub(super) async fn add_subscriptions(

@@ -38,12 +38,13 @@ pub(super) async fn skip(
     let from = request.from.map_or(RetryCursor::START, from_wire);
     let found = broker.dead_letters.skip_retries(&search, from, deadline()).await?;
 
-    let mut page = admin::RetryPage::default();
-    page.broker_name = broker.name().to_string();
-    page.waiting = found.waiting;
-    page.due = found.due;
-    page.next = found.next.map(to_wire);
-    page.can_skip = broker.dead_letters.can_skip_retries();
+    let page = admin::RetryPage {
+        broker_name: broker.name().to_string(),
+        waiting: found.waiting,
+        due: found.due,
+        next: found.next.map(to_wire),
+        can_skip: broker.dead_letters.can_skip_retries(),
+    };
 
     let mut response = SkipRetriesResponse::default();
     response.pages.push(page);

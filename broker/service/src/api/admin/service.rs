@@ -88,9 +88,10 @@ impl Admin for LocalAdmin {
             let options = request.options.unwrap_or_default();
             self.broker.catalog.put_queues(spec, Some(counts), options, deadline()).await
         };
-        let mut response = UpdateTopicResponse::default();
-        response.error = outcome.await.err().as_ref().map(to_wire_error).transpose()?;
-        Ok(Response::new(response))
+        Ok(Response::new(UpdateTopicResponse {
+            error: outcome.await.err().as_ref().map(to_wire_error).transpose()?,
+            ..Default::default()
+        }))
     }
 
     async fn list_queue_configs(
@@ -110,9 +111,9 @@ impl Admin for LocalAdmin {
     ) -> Result<Response<AddSubscriptionsResponse>, Status> {
         self.leading()?;
         let added = queues::add_subscriptions(&self.broker, request.into_inner(), deadline());
-        let mut response = AddSubscriptionsResponse::default();
-        response.error = added.await.err().as_ref().map(to_wire_error).transpose()?;
-        Ok(Response::new(response))
+        Ok(Response::new(AddSubscriptionsResponse {
+            error: added.await.err().as_ref().map(to_wire_error).transpose()?,
+        }))
     }
 
     async fn list_pending(
@@ -228,9 +229,9 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let options = request.into_inner().options.unwrap_or_default();
         let put = self.broker.catalog.put_group_options(&options, deadline()).await;
-        let mut response = PutGroupOptionsResponse::default();
-        response.error = put.err().as_ref().map(to_wire_error).transpose()?;
-        Ok(Response::new(response))
+        Ok(Response::new(PutGroupOptionsResponse {
+            error: put.err().as_ref().map(to_wire_error).transpose()?,
+        }))
     }
 
     async fn list_group_options(
@@ -687,7 +688,8 @@ impl Admin for LocalAdmin {
             Ok(leader) => TransferLeaderResponse { error: None, leader_id: leader.0 },
             Err(error) => {
                 let fate = WireFate::NotDone.into();
-                let error = Some(WireError { fate, message: error.to_string() });
+                let error =
+                    Some(WireError { fate, message: error.to_string(), ..Default::default() });
                 TransferLeaderResponse { error, leader_id: 0 }
             }
         }))

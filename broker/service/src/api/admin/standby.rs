@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use gateway_core::internal::audit_broker_change;
 use gateway_core::run_blocking;
-use proto::internal::standby::LEVEL;
+use proto::standby::LEVEL;
 use proto::standby_rpc::standby_server::Standby;
 use proto::standby_rpc::{
     Export, GetStatusRequest, GetStatusResponse, PromoteRequest, PromoteResponse,
@@ -115,11 +115,12 @@ impl Standby for StandbyService {
         self.audited(&request, (!message.dry_run).then_some("Standby/Switch"), switching).await
     }
 
+    type ReadLostMessagesStream = BoxStream<'static, Result<ReadLostMessagesResponse, Status>>;
+
     async fn read_lost_messages(
         &self,
         request: Request<ReadLostMessagesRequest>,
-    ) -> Result<Response<BoxStream<'static, Result<ReadLostMessagesResponse, Status>>>, Status>
-    {
+    ) -> Result<Response<Self::ReadLostMessagesStream>, Status> {
         let broker = Arc::clone(&self.broker);
         gateway_core::admin::audit_backup(
             &request,

@@ -41,8 +41,10 @@ fn collect(broker: &Broker, request: &ListStatsRequest) -> Result<ListStatsRespo
     let topic = (!request.topic.is_empty()).then(|| request.topic.parse::<Topic>()).transpose()?;
     let group =
         (!request.group.is_empty()).then(|| request.group.parse::<ConsumerGroup>()).transpose()?;
-    let mut response = ListStatsResponse::default();
-    response.requires_operator_secret = broker.replica.effective_config().has_admin_secret();
+    let mut response = ListStatsResponse {
+        requires_operator_secret: broker.replica.effective_config().has_admin_secret(),
+        ..Default::default()
+    };
     if request.with_topics {
         let topics = match &topic {
             Some(only) => Vec::from_iter(broker.view.topic(only).map(|_| only.clone())),
@@ -91,14 +93,16 @@ fn groups_of(state: &State, topic: &Topic) -> BTreeSet<ConsumerGroup> {
 
 fn topic_stats(broker: &Broker, topic: &Topic) -> TopicStats {
     let retention_ms = broker.view.retention(topic).ms;
-    let mut stats = TopicStats::default();
     let retained = broker.view.retained_of(topic);
     let (sent, time) = broker.replica.metrics.rates().last_minute(&Series::Sent(topic.clone()));
-    stats.topic = topic.to_string();
-    stats.broker_name = broker.name().to_string();
-    stats.bytes = retained.bytes;
-    stats.messages = retained.references;
-    stats.retention_ms = retention_time(&broker.replica.tunables().retention, topic, retention_ms);
+    let mut stats = TopicStats {
+        topic: topic.to_string(),
+        broker_name: broker.name().to_string(),
+        bytes: retained.bytes,
+        messages: retained.references,
+        retention_ms: retention_time(&broker.replica.tunables().retention, topic, retention_ms),
+        ..Default::default()
+    };
     if broker.tier.is_some() || broker.view.is_tiered(topic, stats.retention_ms) {
         stats.tier = tier::status::of_topic(&broker.replica, topic).ok();
     }
@@ -113,9 +117,11 @@ fn group_stats(
     in_detail: bool,
 ) -> Result<GroupStats, Error> {
     let view = &broker.view;
-    let mut stats = GroupStats::default();
-    stats.group = group.to_string();
-    stats.broker_name = broker.name().to_string();
+    let mut stats = GroupStats {
+        group: group.to_string(),
+        broker_name: broker.name().to_string(),
+        ..Default::default()
+    };
     let now = view.now();
     let mut lags = BTreeMap::<Topic, TopicLag>::new();
     let mut backlogs = view.backlog_counts(group)?;
@@ -156,11 +162,12 @@ fn group_stats(
 
 fn holder(broker: &Broker, group: &ConsumerGroup, queue: &Queue) -> Option<QueueHolder> {
     let locker = broker.view.read(|state| state.lock_holder(group, queue).cloned());
-    let mut holder = QueueHolder::default();
-    holder.topic = queue.topic.to_string();
-    holder.queue_id = queue.id.0;
-    holder.locked = locker.is_some();
-    holder.client_id =
-        locker.or_else(|| broker.clients.activity.last_puller(group, queue))?.to_string();
-    Some(holder)
+    Some(QueueHolder {
+        topic: queue.topic.to_string(),
+        queue_id: queue.id.0,
+        locked: locker.is_some(),
+        client_id: locker
+            .or_else(|| broker.clients.activity.last_puller(group, queue))?
+            .to_string(),
+    })
 }

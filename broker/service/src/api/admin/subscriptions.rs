@@ -83,8 +83,8 @@ fn grpc_members(broker: &Broker, group: &ConsumerGroup) -> Members {
 
     let mut members = Members::new();
     for (id, client) in broker.clients.registry().members(group) {
-        let mut description = SubscriptionMember::default();
-        description.client_id = id.to_string();
+        let mut description =
+            SubscriptionMember { client_id: id.to_string(), ..Default::default() };
         description.address.clone_from(&client.address);
         description.language.clone_from(&client.language);
         description.version.clone_from(&client.version);
@@ -106,8 +106,8 @@ fn classic_members(broker: &Broker, group: &ConsumerGroup) -> Members {
             continue;
         }
 
-        let mut description = SubscriptionMember::default();
-        description.client_id = id.to_string();
+        let mut description =
+            SubscriptionMember { client_id: id.to_string(), ..Default::default() };
         description.address.clone_from(&client.address);
         description.language.clone_from(&client.language);
         description.version = format!("remoting {}", client.version);
@@ -138,13 +138,13 @@ fn describe(
             description.filter = filter.as_ref().map(expression);
             Some(description)
         };
-        let mut subscription = GroupSubscription::default();
-        subscription.group = group.to_string();
-        subscription.topic = topic.to_string();
-        subscription.members = members.values().filter_map(subscriber).collect();
-        subscription.has_conflict = conflicts.contains(topic);
-        subscription.is_lite = parent.as_ref() == Some(topic);
-        subscription
+        GroupSubscription {
+            group: group.to_string(),
+            topic: topic.to_string(),
+            members: members.values().filter_map(subscriber).collect(),
+            has_conflict: conflicts.contains(topic),
+            is_lite: parent.as_ref() == Some(topic),
+        }
     };
     topics.iter().map(describe_topic).collect()
 }

@@ -35,15 +35,17 @@ pub(super) async fn skip(
     broker: &Broker,
     request: SkipTierObjectRequest,
 ) -> Result<SkipTierObjectResponse, Error> {
-    let mut response = SkipTierObjectResponse::default();
-    response.object = Some(ops(broker).await?.skip(&request.name).await?);
-    Ok(response)
+    Ok(SkipTierObjectResponse {
+        object: Some(ops(broker).await?.skip(&request.name).await?),
+        ..Default::default()
+    })
 }
 
 pub(super) async fn adopt(broker: &Broker) -> Result<AdoptTierObjectsResponse, Error> {
-    let mut response = AdoptTierObjectsResponse::default();
-    response.directories = ops(broker).await?.adopt().await?;
-    Ok(response)
+    Ok(AdoptTierObjectsResponse {
+        directories: ops(broker).await?.adopt().await?,
+        ..Default::default()
+    })
 }
 
 async fn ops(broker: &Broker) -> Result<&TierOps, Error> {

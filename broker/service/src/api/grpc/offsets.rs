@@ -70,11 +70,12 @@ impl BrokerAdapter {
 }
 
 pub(super) fn reader(caller: &Caller) -> Reader {
-    let mut reader = Reader::default();
-    reader.client = caller.client_id.as_ref().map_or(0, |id| tag_hash(id.as_str()));
-    reader.shares_offsets = caller.language == Language::Rust
-        && SDKS_WITHOUT_LOOKUPS.contains(&caller.version.as_str());
-    reader
+    Reader {
+        client: caller.client_id.as_ref().map_or(0, |id| tag_hash(id.as_str())),
+        shares_offsets: caller.language == Language::Rust
+            && SDKS_WITHOUT_LOOKUPS.contains(&caller.version.as_str()),
+        ..Default::default()
+    }
 }
 
 fn status_and_offset(

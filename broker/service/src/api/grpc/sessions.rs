@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::{pin::Pin, sync::Arc, time::Instant};
 
 use futures::Stream;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::session::sessions_server::Sessions;
 use proto::session::{
     DescribeGroupRequest, DescribeTopicRequest, DescribeTopicResponse, Down, Gone, GroupSettings,
@@ -227,7 +227,7 @@ fn groups_of(broker: &Broker, session: &Session) -> Vec<ConsumerGroup> {
 /// Checks that a `Hello` names a protocol version that this node supports.
 fn check_version(up: &Up) -> Result<(), wire::Mismatch> {
     let Some(up::Event::Hello(hello)) = &up.event else { return Ok(()) };
-    let theirs = wire::Versions::told(hello.wire_oldest, hello.wire_newest);
+    let theirs = wire::Versions::advertised(hello.wire_oldest, hello.wire_newest);
     wire::supported().negotiate(theirs).map(drop)
 }
 

@@ -253,10 +253,11 @@ impl Examination<'_> {
 }
 
 fn obstacle(kind: Kind, topic: Option<&Topic>) -> Obstacle {
-    let mut obstacle = Obstacle::default();
-    obstacle.kind = kind.into();
-    obstacle.topic = topic.map(ToString::to_string).unwrap_or_default();
-    obstacle
+    Obstacle {
+        kind: kind.into(),
+        topic: topic.map(ToString::to_string).unwrap_or_default(),
+        ..Default::default()
+    }
 }
 
 fn in_queue(kind: Kind, queue: &Queue) -> Obstacle {

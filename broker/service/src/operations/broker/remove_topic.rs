@@ -62,14 +62,16 @@ impl Broker {
 
     /// The retained messages. Nothing is replayed from a retry topic.
     fn history_of(&self, topic: &Topic) -> Option<Pending> {
-        let mut history = Pending::default();
-        history.topic = topic.to_string();
-        history.kind = Kind::Retained.into();
-        history.count = self.view.read(|state| {
-            let known = state.topic(topic)?;
-            let ranges = known.queues_from(QueueId(0)).filter_map(|queue| known.offsets(queue));
-            Some(ranges.map(|range| range.end.0 - range.start.0).sum())
-        })?;
+        let history = Pending {
+            topic: topic.to_string(),
+            kind: Kind::Retained.into(),
+            count: self.view.read(|state| {
+                let known = state.topic(topic)?;
+                let ranges = known.queues_from(QueueId(0)).filter_map(|queue| known.offsets(queue));
+                Some(ranges.map(|range| range.end.0 - range.start.0).sum())
+            })?,
+            ..Default::default()
+        };
         (history.count > 0 && retrying_group(topic).is_none()).then_some(history)
     }
 
@@ -110,13 +112,11 @@ impl Broker {
                 counts.push((Kind::StaleRoutes, String::new(), seconds));
             }
         }
-        let to_wire = |(kind, group, count): (Kind, String, u64)| {
-            let mut pending = Pending::default();
-            pending.topic = topic.to_string();
-            pending.kind = kind.into();
-            pending.group = group;
-            pending.count = count;
-            pending
+        let to_wire = |(kind, group, count): (Kind, String, u64)| Pending {
+            topic: topic.to_string(),
+            kind: kind.into(),
+            group,
+            count,
         };
         counts.into_iter().filter(|(.., count)| *count > 0).map(to_wire).collect()
     }

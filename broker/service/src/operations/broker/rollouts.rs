@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures::future::try_join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use gateway_core::run_blocking;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{Filter, QueueId, QueueOffset, TagFilter, Topic, remoting};
 
 use super::Broker;

@@ -8,7 +8,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 

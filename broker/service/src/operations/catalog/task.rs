@@ -102,14 +102,16 @@ async fn send(admin: &impl Admin, notices: &[(Notice, Timestamp)]) -> Vec<Notice
     let mut taken = Vec::new();
     for chunk in notices.chunks(SUBSCRIPTIONS_PER_REQUEST) {
         let host = &chunk[0].0.host;
-        let mut add = AddSubscriptionsRequest::default();
-        add.broker_name = host.to_string();
+        let mut add =
+            AddSubscriptionsRequest { broker_name: host.to_string(), ..Default::default() };
         for (notice, since) in chunk {
-            let mut wire = Subscription::default();
-            wire.topic = notice.topic.to_string();
-            wire.group = notice.group.to_string();
-            wire.known_deletion = Some(notice.known_deletion);
-            wire.since_ms = since.0;
+            let wire = Subscription {
+                topic: notice.topic.to_string(),
+                group: notice.group.to_string(),
+                known_deletion: Some(notice.known_deletion),
+                since_ms: since.0,
+                ..Default::default()
+            };
             add.subscriptions.push(wire);
         }
         let mut request = tonic::Request::new(add);

@@ -1,9 +1,9 @@
 //! Facts about consumers that the leader learns from their requests, and keeps only in memory.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard};
 
-use proto::{ClientId, ConsumerGroup, Queue, QueueId, Topic, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ClientId, ConsumerGroup, Queue, QueueId, Topic};
 
 use super::Names;
 
@@ -55,7 +55,7 @@ impl KnownPullers {
 
 impl ConsumerActivity {
     fn lock(&self) -> MutexGuard<'_, Tables> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     pub(crate) fn note_pull(&self, group: &ConsumerGroup, queue: &Queue, client: Option<ClientId>) {

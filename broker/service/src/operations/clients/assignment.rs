@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use proto::{ClientId, ConsumerGroup, Topic, internal::Unpoisoned};
+use proto::{ClientId, ConsumerGroup, Topic};
 use raft::Term;
 
 use super::ClientOps;
@@ -50,6 +50,6 @@ impl ClientOps {
     }
 
     fn announce_deadline(&self, term: Term) -> Instant {
-        self.announce_period.lock().unpoisoned().end(term, Instant::now())
+        self.announce_period.lock().end(term, Instant::now())
     }
 }

@@ -5,12 +5,12 @@
 //! it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
+use proto::ClientId;
 use proto::session::{Down, ToClient, down};
 use proto::v2::TelemetryCommand;
-use proto::{ClientId, internal::Unpoisoned};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tonic::Status;
@@ -48,7 +48,7 @@ struct Session {
 
 impl ClientChannels {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unpoisoned()
+        self.inner.lock()
     }
 
     /// Registers a new session of an access point.

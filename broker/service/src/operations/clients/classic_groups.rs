@@ -148,15 +148,11 @@ impl Groups {
         if version == self.conflicts_version {
             return None;
         }
-        let mut all = Conflicts::default();
-        all.version = self.conflicts_version;
+        let mut all = Conflicts { version: self.conflicts_version, ..Default::default() };
         for (group, topics) in &self.conflicts {
-            all.conflicts.extend(topics.iter().map(|topic| {
-                let mut conflict = Conflict::default();
-                conflict.group = group.clone();
-                conflict.topic = topic.clone();
-                conflict
-            }));
+            all.conflicts.extend(
+                topics.iter().map(|topic| Conflict { group: group.clone(), topic: topic.clone() }),
+            );
         }
         Some(all)
     }

@@ -2,12 +2,13 @@
 //! them. In memory only: access points announce everything again to a new leader.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
+use proto::classic::push::Content;
 use proto::classic::{Announce, Client, Consumer, Frame, Push, Relay, Relayed, Subscription};
 use proto::hop_rpc::Conflicts;
-use proto::{classic::push::Content, internal::Unpoisoned};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout_at;
 
@@ -74,7 +75,7 @@ impl AccessPoint {
 
 impl ClassicClients {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unpoisoned()
+        self.table.lock()
     }
 
     /// Counts the announcements.

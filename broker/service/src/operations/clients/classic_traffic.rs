@@ -2,10 +2,10 @@
 //! replicated state.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
-use proto::{Queue, QueueOffset, Timestamp, internal::Unpoisoned, queues::STALE_ROUTE};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{Queue, QueueOffset, Timestamp, queues::STALE_ROUTE};
 
 use super::Names;
 
@@ -28,7 +28,7 @@ struct Seen {
 
 impl ClassicTraffic {
     fn lock(&self) -> MutexGuard<'_, Seen> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     pub(crate) fn sent(&self) {

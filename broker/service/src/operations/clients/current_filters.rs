@@ -4,9 +4,9 @@
 //! client has subscribed with another filter.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard};
 
-use proto::{ClientId, ConsumerGroup, Filter, Topic, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ClientId, ConsumerGroup, Filter, Topic};
 
 /// A client's subscription to a topic.
 pub(crate) type Subscriber = (ClientId, ConsumerGroup, Topic);
@@ -28,7 +28,7 @@ pub(crate) struct Registration<'a> {
 
 impl CurrentFilters {
     fn lock(&self) -> MutexGuard<'_, HashMap<Subscriber, Entry>> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     /// Registers a call. Its filter replaces that of the client's earlier calls.

@@ -1,11 +1,12 @@
 //! A cache of parsed SQL filter expressions, which consumers send with every receive call.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
+use proto::filter::Expression;
 use proto::v2::{FilterExpression, FilterType};
 use proto::{Filter, InvalidFilter};
-use proto::{filter::Expression, internal::Unpoisoned};
 
 /// Cache capacity, the same as RocketMQ's. A consumer group has one expression per topic.
 const CAPACITY: usize = 100;
@@ -52,7 +53,7 @@ impl FilterCache {
     }
 
     fn find(&self, text: &str) -> Option<Arc<Expression>> {
-        let mut entries = self.entries.lock().unpoisoned();
+        let mut entries = self.entries.lock();
         entries.uses += 1;
         let last = entries.uses;
         let found = entries.by_text.get_mut(text)?;
@@ -62,7 +63,7 @@ impl FilterCache {
 
     /// Inserts an expression, evicting the least recently used one if the cache is full.
     fn insert(&self, text: &str, expression: &Arc<Expression>) {
-        let mut entries = self.entries.lock().unpoisoned();
+        let mut entries = self.entries.lock();
         if entries.by_text.len() >= CAPACITY {
             let oldest = entries.by_text.iter().min_by_key(|(_, used)| used.last);
             let oldest = oldest.map(|(text, _)| text.clone()).expect("it is full");
@@ -96,7 +97,7 @@ mod tests {
             compiled(&cache, &format!("a > {n}"));
             assert!(Arc::ptr_eq(&first, &compiled(&cache, "a > 1")), "after {n}");
         }
-        assert_eq!(cache.entries.lock().unwrap().by_text.len(), CAPACITY);
+        assert_eq!(cache.entries.lock().by_text.len(), CAPACITY);
         let early = compiled(&cache, "a > 2");
         assert!(Arc::ptr_eq(&early, &compiled(&cache, "a > 2")));
     }
@@ -108,6 +109,6 @@ mod tests {
             let refused = cache.filter(Some(&sql("a >")));
             assert!(matches!(refused, Err(InvalidFilter::Sql(_))), "{refused:?}");
         }
-        assert!(cache.entries.lock().unwrap().by_text.is_empty());
+        assert!(cache.entries.lock().by_text.is_empty());
     }
 }

@@ -27,13 +27,13 @@ pub(crate) use classic::CONSUME_MESSAGE_DIRECTLY;
 pub(crate) use classic_registry::{broadcasts, consumer};
 pub(crate) use filter_cache::FilterCache;
 pub(crate) use names::Names;
-use proto::internal::Unpoisoned;
 pub(crate) use registry::{CLIENT_TIMEOUT, Client, Conflict, Subscriptions};
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use gateway_core::auth::Authorizer;
+use parking_lot::Mutex;
 
 use crate::operations::catalog::CatalogOps;
 use crate::operations::messages::MessageOps;
@@ -96,7 +96,7 @@ impl ClientOps {
 
     /// Logs that a client is over `limits.clients`, at most once in [`LIMIT_WARNING_INTERVAL`].
     pub(crate) fn warn_of_limit(&self) {
-        let mut last = self.last_limit_warning.lock().unpoisoned();
+        let mut last = self.last_limit_warning.lock();
         if last.is_none_or(|at| at.elapsed() >= LIMIT_WARNING_INTERVAL) {
             *last = Some(Instant::now());
             tracing::warn!(

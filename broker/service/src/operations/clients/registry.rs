@@ -6,11 +6,11 @@
 //! [`CLIENT_TIMEOUT`].
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
 use commitlog::Bug;
-use proto::{ClientId, ConsumerGroup, Filter, Topic, internal::Unpoisoned, session, v2};
+use parking_lot::MutexGuard;
+use proto::{ClientId, ConsumerGroup, Filter, Topic, session, v2};
 
 use super::ClientOps;
 use super::Names;
@@ -383,7 +383,7 @@ impl Client {
 impl ClientOps {
     /// The registry of connected clients.
     pub fn registry(&self) -> MutexGuard<'_, Clients> {
-        self.registry.lock().unpoisoned()
+        self.registry.lock()
     }
 }
 

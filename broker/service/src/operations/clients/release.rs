@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{ClientId, ConsumerGroup, clock::millis};
 use tracing::{debug, info};
 

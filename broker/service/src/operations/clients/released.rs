@@ -3,9 +3,9 @@
 //! A released delivery looks like one whose consumer has reported a failure. This tells them apart.
 
 use std::collections::{HashSet, VecDeque};
-use std::sync::Mutex;
 
-use proto::{ClientId, internal::Unpoisoned};
+use parking_lot::Mutex;
+use proto::ClientId;
 
 /// The earliest ones beyond this number are forgotten.
 const MAX_CLIENTS: usize = 4096;
@@ -22,7 +22,7 @@ struct Table {
 
 impl ReleasedClients {
     pub(super) fn add(&self, client: ClientId) {
-        let mut table = self.0.lock().unpoisoned();
+        let mut table = self.0.lock();
         if table.all.insert(client.clone()) {
             table.in_order.push_back(client);
         }
@@ -35,6 +35,6 @@ impl ReleasedClients {
     }
 
     pub(crate) fn contains(&self, client: &ClientId) -> bool {
-        self.0.lock().unpoisoned().all.contains(client)
+        self.0.lock().all.contains(client)
     }
 }

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use gateway_core::internal::SuccessionClient;
+use proto::ErrorChain;
 use proto::clock::millis;
 use proto::hop_rpc::InheritClientsRequest;
-use proto::internal::ErrorChain;
 use tracing::debug;
 
 use super::ClientOps;
@@ -36,11 +36,12 @@ pub async fn run(ops: Arc<ClientOps>, leader: SuccessionClient) {
 
 async fn pass_on(ops: &ClientOps, leader: &SuccessionClient, orphans: Orphans) {
     let name = ops.replica.name();
-    let mut request = InheritClientsRequest::default();
-    request.broker_name = name.to_string();
-    request.id = rand::random();
-    request.clients = orphans.clients;
-    request.remaining_ms = millis(orphans.remaining);
+    let request = InheritClientsRequest {
+        broker_name: name.to_string(),
+        id: rand::random(),
+        clients: orphans.clients,
+        remaining_ms: millis(orphans.remaining),
+    };
     // A leader also clears its table when its term begins.
     if ops.replica.is_leader() {
         return ops.inherit(request);

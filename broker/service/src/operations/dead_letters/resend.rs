@@ -84,9 +84,7 @@ impl DeadLetterOps {
         let status =
             self.view.read(|state| state.dead_letter_status(&queue.topic, queue.id, offset));
         Ok(status.map_err(|error| store(&error))?.map(|(attempts, resent)| {
-            let mut info = DeadLetterInfo::default();
-            info.attempts = attempts;
-            info.resent = resent;
+            let mut info = DeadLetterInfo { attempts, resent, ..Default::default() };
             info.origin_topic
                 .extend(self.messages.first_topic(queue, offset).as_ref().map(Topic::as_str));
             info

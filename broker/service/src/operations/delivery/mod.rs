@@ -9,7 +9,7 @@ pub(crate) use in_flight::unconfirmed::{DeliveryBatch, Outgoing, ResponseOutcome
 pub(crate) use pop::durations::{invisible_duration, polling_time};
 pub(crate) use pop::receive::Delivery;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use crate::operations::catalog::CatalogOps;
 use crate::operations::clients::ClientOps;
@@ -25,6 +25,7 @@ use in_flight::attempts::LastAttempts;
 use in_flight::cutoffs::ConfirmationCutoffs;
 use in_flight::receipts::Receipts;
 use in_flight::unconfirmed::UnconfirmedDeliveries;
+use parking_lot::Mutex;
 use plan::message_groups::MessageGroupCache;
 use plan::redeliveries::Sweeps;
 use pop::pace::Paces;

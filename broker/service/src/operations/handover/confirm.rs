@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::placement_rpc::PlacementHistory;
 use proto::{BrokerName, Topic};
 use tracing::{debug, info};

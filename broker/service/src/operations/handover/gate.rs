@@ -1,14 +1,15 @@
 //! Decides which messages an ordered consumer group may get during a hand-over.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use commitlog::Bug;
-use proto::internal::placement::Arrival;
+use parking_lot::MutexGuard;
+use proto::admin::HandoverBacklog;
+use proto::placement::Arrival;
 use proto::placement_rpc::PlacementHistory;
 use proto::{BrokerName, ConsumerGroup, QueueId, QueueOffset, Topic};
-use proto::{admin::HandoverBacklog, internal::Unpoisoned};
 
 use super::HandoverOps;
 use crate::machine::{HandoverMark, State};
@@ -111,7 +112,7 @@ impl Gate {
 
 impl HandoverOps {
     pub(super) fn watches(&self) -> MutexGuard<'_, Watches> {
-        self.watches.lock().unpoisoned()
+        self.watches.lock()
     }
 
     pub(super) fn may_hold(&self) -> bool {

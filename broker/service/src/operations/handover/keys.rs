@@ -1,16 +1,17 @@
 //! Looks for deduplication keys at other broker groups, and removes expired ones.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use proto::internal::ErrorChain;
+use parking_lot::MutexGuard;
+use proto::ErrorChain;
+use proto::admin::KeyRanges;
 use proto::placement_rpc::{FindKeysRequest, FoundKey, PlacementHistory};
 use proto::queues::STALE_ROUTE;
 use proto::{BrokerName, Timestamp, Topic};
-use proto::{admin::KeyRanges, internal::Unpoisoned};
 use tracing::debug;
 
 use super::{CALL_TIMEOUT, HandoverOps, hosts_of, unreachable};
@@ -60,7 +61,7 @@ pub(super) fn window_start(history: &PlacementHistory, now: Timestamp) -> Timest
 
 impl HandoverOps {
     pub(super) fn former_keys(&self) -> MutexGuard<'_, FormerKeys> {
-        self.former_keys.lock().unpoisoned()
+        self.former_keys.lock()
     }
 
     /// Whether another broker group may have a key that this one is sent now.
@@ -183,10 +184,12 @@ fn request_for(
     keys: &[&SendKey],
     is_import: bool,
 ) -> FindKeysRequest {
-    let mut request = FindKeysRequest::default();
-    request.broker_name = host.to_string();
-    request.topic = topic.to_string();
-    request.is_import = is_import;
+    let mut request = FindKeysRequest {
+        broker_name: host.to_string(),
+        topic: topic.to_string(),
+        is_import,
+        ..Default::default()
+    };
 
     for key in keys {
         let mut encoded = Vec::new();

@@ -28,10 +28,11 @@ mod skipped;
 pub(crate) use gate::Gate;
 pub(crate) use keys::{EarlierKey, Elsewhere, PlacedKey};
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use gateway_core::internal::HandoverClient;
+use parking_lot::Mutex;
 use proto::placement_rpc::{GetProgressRequest, Progress, ProgressQuery};
 use proto::{BrokerName, ConsumerGroup, Topic};
 
@@ -154,9 +155,8 @@ impl HandoverOps {
         if host == self.replica.name() {
             return self.own_progress(queries, deadline).await;
         }
-        let mut request = GetProgressRequest::default();
-        request.broker_name = host.to_string();
-        request.queries = queries.to_vec();
+        let request =
+            GetProgressRequest { broker_name: host.to_string(), queries: queries.to_vec() };
         let response = self.peers()?.get_progress(host, request, deadline).await;
         Ok(response.map_err(|refusal| unreachable(host, &refusal))?.progress)
     }
@@ -183,8 +183,8 @@ fn hosts_of(state: &State, topic: &Topic) -> Vec<BrokerName> {
 }
 
 fn query(topic: &Topic, group: Option<&ConsumerGroup>) -> ProgressQuery {
-    let mut query = ProgressQuery::default();
-    query.topic = topic.to_string();
-    query.group = group.map(ToString::to_string).unwrap_or_default();
-    query
+    ProgressQuery {
+        topic: topic.to_string(),
+        group: group.map(ToString::to_string).unwrap_or_default(),
+    }
 }

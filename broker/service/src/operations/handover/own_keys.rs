@@ -92,9 +92,10 @@ fn describe(state: &State, topic: &Topic, record: &KeyRecord) -> FoundKey {
     let mut encoded = Vec::new();
     record.encode(&mut encoded);
 
-    let mut found = FoundKey::default();
-    found.record = encoded.into();
-    found.ticket = state.ticket_of(topic, record.location);
-    found.is_unresolved = state.is_unresolved(record.location);
-    found
+    FoundKey {
+        record: encoded.into(),
+        ticket: state.ticket_of(topic, record.location),
+        is_unresolved: state.is_unresolved(record.location),
+        ..Default::default()
+    }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use proto::BrokerName;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tracing::{debug, info};
 
 use super::gate::{Evidence, Report, Watch};

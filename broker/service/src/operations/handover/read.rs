@@ -4,10 +4,9 @@
 //! Decision 48 says when reading is enough. A new leader learns the positions from the next pulls.
 
 use std::collections::HashMap;
-use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
-use proto::internal::Unpoisoned;
+use parking_lot::MutexGuard;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Topic};
 
 use super::HandoverOps;
@@ -33,7 +32,7 @@ pub(super) struct ReadPosition {
 
 impl HandoverOps {
     pub(super) fn read_positions(&self) -> MutexGuard<'_, ReadPositions> {
-        self.read.lock().unpoisoned()
+        self.read.lock()
     }
 
     /// Notes the offset of a pull whose consumer decides itself whether to commit.

@@ -4,11 +4,12 @@
 //! messages of the others, whose filters that broker group has not heard of yet.
 
 use std::collections::HashMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Instant;
 
 use futures::future::join_all;
-use proto::{BrokerName, QueueId, internal::Unpoisoned, remoting};
+use parking_lot::MutexGuard;
+use proto::{BrokerName, QueueId, remoting};
 use tokio::sync::OnceCell;
 
 use super::{HandoverOps, hosts_of, query};
@@ -85,6 +86,6 @@ impl HandoverOps {
     }
 
     pub(super) fn inquiries(&self) -> MutexGuard<'_, Inquiries> {
-        self.inquiries.lock().unpoisoned()
+        self.inquiries.lock()
     }
 }

@@ -6,10 +6,10 @@
 //! does so again at the next pull.
 
 use std::collections::HashMap;
-use std::sync::MutexGuard;
 
+use parking_lot::MutexGuard;
+use proto::admin::HandoverBacklog;
 use proto::{ConsumerGroup, Filter, Queue, QueueId, QueueOffset, Topic};
-use proto::{admin::HandoverBacklog, internal::Unpoisoned};
 
 use super::{HandoverOps, placement_version};
 use crate::machine::State;
@@ -58,7 +58,7 @@ impl SkippedRun {
 
 impl HandoverOps {
     pub(super) fn skipped_runs(&self) -> MutexGuard<'_, SkippedRuns> {
-        self.skipped.lock().unpoisoned()
+        self.skipped.lock()
     }
 
     /// The run that a pull from `offset` continues, or else an empty one.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
-use proto::internal::lite::WILDCARD;
+use proto::lite::WILDCARD;
 use proto::lite::{LiteTopic, MAX_CLIENT_QUOTA};
 use proto::v2::{NotifyUnsubscribeLiteCommand, TelemetryCommand, telemetry_command};
 use proto::{ClientId, Topic};

@@ -24,11 +24,9 @@ impl FileParts {
         let is_compressed = original.classic_compression() != 0 || original.is_gzip();
         let fits = original.body().len() + message.body.len() <= MAX_BOTH_BYTES;
 
-        let compressed = (is_compressed && fits).then(|| {
-            let mut compressed = CompressedBody::default();
-            compressed.body = stored.slice_ref(original.body());
-            compressed.sys_flag = original.classic_compression();
-            compressed
+        let compressed = (is_compressed && fits).then(|| CompressedBody {
+            body: stored.slice_ref(original.body()),
+            sys_flag: original.classic_compression(),
         });
         Ok((message, Self { classic, compressed }))
     }

@@ -78,7 +78,7 @@ impl OffsetOps {
             }
             Some(committed) if is_reset => return at(committed, true),
             Some(committed) if committed > offset => match rewind {
-                Rewind::Never => return at(committed, false),
+                Rewind::Never | Rewind::Carried => return at(committed, false),
                 Rewind::Always => Command::RewindOffset(commit),
                 Rewind::IfIdle => {
                     self.check_tools_may_rewind()?;

@@ -1,13 +1,13 @@
 //! Queries, commits and resets the offsets of queues and consumer groups.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use commitlog::Bug;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
-use proto::{hop_rpc::Reader, internal::Unpoisoned};
 
 use super::{Doubt, OffsetOps};
 use crate::machine::{
@@ -176,7 +176,7 @@ static STALE_OFFSETS: Mutex<BTreeMap<(Topic, QueueId), (QueueOffset, Instant)>> 
 
 /// B08: returns a recently cached committed offset instead of the current one.
 fn stale_offset(topic: &Topic, queue: QueueId, committed: QueueOffset) -> QueueOffset {
-    let mut cached = STALE_OFFSETS.lock().unpoisoned();
+    let mut cached = STALE_OFFSETS.lock();
     let stale_offset = cached.entry((topic.clone(), queue)).or_insert((committed, Instant::now()));
     if stale_offset.1.elapsed() > STALE_FOR {
         *stale_offset = (committed, Instant::now());

@@ -2,10 +2,10 @@
 //! waits for them, so they are dropped when leadership is lost.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
@@ -40,7 +40,7 @@ struct Batch {
 
 impl DeferredCommits {
     fn lock(&self) -> MutexGuard<'_, Batches> {
-        self.batches.lock().unpoisoned()
+        self.batches.lock()
     }
 
     /// Keeps the highest offset of each queue. False if the batch is full.

@@ -2,10 +2,10 @@
 //! flight, and which offsets a consumer group has got in this history.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Queue, QueueOffset, Topic, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ConsumerGroup, Queue, QueueOffset, Topic};
 
 use super::OffsetOps;
 use crate::operations::clients::Names;
@@ -36,7 +36,7 @@ struct Position {
 
 impl PullOffsets {
     fn lock(&self) -> MutexGuard<'_, Positions> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     /// `delivered_end` is 0 if the pull has delivered nothing.

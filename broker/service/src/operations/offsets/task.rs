@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use futures::{StreamExt, stream};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 
 use super::OffsetOps;
 use crate::machine::{Command, CommitOffset};

@@ -1,11 +1,10 @@
 //! The pulls that a follower has served. The leader adds them to the rates and positions that tools
 //! show.
 
-use std::{collections::HashMap, sync::Mutex};
+use std::collections::HashMap;
 
-use proto::{
-    ClientId, ConsumerGroup, Queue, QueueId, classic, hop_rpc::ServedPulls, internal::Unpoisoned,
-};
+use parking_lot::Mutex;
+use proto::{ClientId, ConsumerGroup, Queue, QueueId, classic, hop_rpc::ServedPulls};
 
 use super::PullOps;
 use crate::machine::{Count, Series};
@@ -29,7 +28,7 @@ pub(crate) struct Report {
 impl Served {
     pub(crate) fn note(&self, pull: &Pull, change: impl FnOnce(&mut Report)) {
         let key = (pull.group.clone(), Queue { topic: pull.topic.clone(), id: pull.queue });
-        let mut reports = self.0.lock().unpoisoned();
+        let mut reports = self.0.lock();
         if reports.len() < MAX_REPORTED || reports.contains_key(&key) {
             let report = reports.entry(key).or_default();
             report.client.clone_from(&pull.client);
@@ -38,13 +37,15 @@ impl Served {
     }
 
     pub(crate) fn take(&self) -> Vec<ServedPulls> {
-        let reports = std::mem::take(&mut *self.0.lock().unpoisoned());
+        let reports = std::mem::take(&mut *self.0.lock());
         let wire = reports.into_iter().map(|((group, queue), report)| {
-            let mut wire = ServedPulls::default();
-            wire.responses = report.responses;
-            wire.group = group.to_string();
-            wire.queue = Some(classic::Queue { topic: queue.topic.to_string(), id: queue.id.0 });
-            wire.client_id = report.client.map(|id| id.to_string()).unwrap_or_default();
+            let mut wire = ServedPulls {
+                responses: report.responses,
+                group: group.to_string(),
+                queue: Some(classic::Queue { topic: queue.topic.to_string(), id: queue.id.0 }),
+                client_id: report.client.map(|id| id.to_string()).unwrap_or_default(),
+                ..Default::default()
+            };
             (wire.next, wire.committed) =
                 report.position.map_or((None, 0), |(next, at)| (Some(next), at));
             Count { messages: wire.messages, bytes: wire.bytes, calls: wire.calls } =

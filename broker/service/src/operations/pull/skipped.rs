@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{ConsumerGroup, Queue, QueueOffset};
 
 use super::PullOps;

@@ -62,9 +62,11 @@ pub async fn run(ops: Arc<PullOps>, leader: ReadIndexClient) {
 
 async fn round(ops: &PullOps, leader: &ReadIndexClient, deadline: Instant) -> Outcome {
     let reads = &ops.replica.replica_reads;
-    let mut request = ReadIndexRequest::default();
-    request.conflicts_version = reads.begin_round();
-    request.served = ops.served.take();
+    let mut request = ReadIndexRequest {
+        conflicts_version: reads.begin_round(),
+        served: ops.served.take(),
+        ..Default::default()
+    };
     if ops.replica.is_leader() {
         ops.add_served(request.served);
         return ops

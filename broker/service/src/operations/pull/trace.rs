@@ -3,7 +3,7 @@
 use prost::Message as _;
 use proto::admin::{TraceEvent, TraceRecord};
 use proto::hop_rpc::ReadIndexRequest;
-use proto::internal::trace::TOOL_CLIENT_PREFIX;
+use proto::trace::TOOL_CLIENT_PREFIX;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::PullOps;

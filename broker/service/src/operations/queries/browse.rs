@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use gateway_core::{remoting::gunzip, run_blocking};
 use proto::admin::MessageCursor;
-use proto::internal::Cause;
+use proto::legacy::refusal::Cause;
 use proto::v2::{self, Encoding};
 use proto::{Filter, QueueId, QueueOffset, TagFilter, Timestamp, Topic};
 use tokio::{sync::Semaphore, time::timeout_at};

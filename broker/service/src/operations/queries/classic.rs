@@ -2,9 +2,10 @@
 
 use std::time::Instant;
 
+use proto::ErrorChain;
+use proto::classic::Search;
 use proto::classic::Stored;
-use proto::internal::ErrorChain;
-use proto::remoting::{Search, Ticket};
+use proto::remoting::Ticket;
 use proto::{Filter, Queue, QueueOffset, TagFilter, Topic};
 use tracing::warn;
 
@@ -66,13 +67,16 @@ impl QueryOps {
     pub(crate) async fn classic_query(
         &self,
         query: Query,
+        search: Option<Search>,
         deadline: Instant,
     ) -> Result<Vec<Stored>, Error> {
         self.replica.leading()?;
         self.replica.catch_up(deadline).await?;
-        let found = match &query.question {
-            MessageQuery::Key(key) => self.search(&query, Search::decode(key), deadline).await,
-            _ => self.look_up(&query, Partial::Refused, deadline).await.map(|result| result.found),
+        let found = match search {
+            Some(search) => self.search(&query, search, deadline).await,
+            None => {
+                self.look_up(&query, Partial::Refused, deadline).await.map(|result| result.found)
+            }
         };
         let found = match found {
             // Tools ask every broker group of the cluster.

@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use commitlog::position::LogOffset;
-use proto::internal::trace;
 use proto::standby_rpc::Gap;
+use proto::trace;
 use proto::{QueueId, QueueOffset, Timestamp, Topic, TransactionId, queues};
 use raft::internal::LostEntries;
 
@@ -29,10 +29,12 @@ pub(crate) enum Lost {
 impl Lost {
     /// Stands for a half or delayed message that cannot be read.
     fn unreadable(topic: Topic, queue: QueueId, position: LogOffset, error: &Error) -> Lost {
-        let mut gap = Gap::default();
-        gap.queue_id = queue.0;
-        gap.log_offset = position.0;
-        gap.reason = error.to_string();
+        let gap = Gap {
+            queue_id: queue.0,
+            log_offset: position.0,
+            reason: error.to_string(),
+            ..Default::default()
+        };
         Lost::Gap(topic, gap)
     }
 }

@@ -131,13 +131,15 @@ impl QueueScan<'_> {
 
     /// Without an `error`, the messages are no longer retained.
     fn gap(&self, offsets: Range<QueueOffset>, error: Option<&Error>) -> Lost {
-        let mut gap = Gap::default();
-        gap.queue_id = self.queue.0;
-        gap.start_offset = offsets.start.0;
-        gap.end_offset = offsets.end.0;
-        gap.reason = error.map_or_else(|| "expired or deleted".to_owned(), ToString::to_string);
-        gap.is_deleted = error.is_none();
-        gap.parted_ms = self.lost.since.0;
+        let gap = Gap {
+            queue_id: self.queue.0,
+            start_offset: offsets.start.0,
+            end_offset: offsets.end.0,
+            reason: error.map_or_else(|| "expired or deleted".to_owned(), ToString::to_string),
+            is_deleted: error.is_none(),
+            parted_ms: self.lost.since.0,
+            ..Default::default()
+        };
         Lost::Gap(self.topic.clone(), gap)
     }
 }

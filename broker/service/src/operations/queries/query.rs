@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use gateway_core::run_blocking;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{ConsumerGroup, Filter, QueueId, QueueOffset, Timestamp, Topic, lite::is_lite, v2};
 use tokio::time::timeout_at;
 

@@ -80,8 +80,7 @@ impl Search<'_> {
             self.view.read(|state| state.is_for(group, &retries, QUEUE, entry.offset))
         };
         let retry = retry.filter(is_pending).map(|entry| entry.visible);
-        let mut track = RetryTrack::default();
-        track.group = group.to_string();
+        let mut track = RetryTrack { group: group.to_string(), ..Default::default() };
         if let Some(letter) = self.latest_in(&letters, QueueOffset(0))? {
             let status =
                 self.view.read(|state| state.dead_letter_status(&letters, QUEUE, letter.offset));

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, time::Instant};
 
 use gateway_core::run_blocking;
-use proto::remoting::Search;
+use proto::classic::Search;
 use proto::{QueueId, Timestamp, tag_hash};
 
 use super::QueryOps;

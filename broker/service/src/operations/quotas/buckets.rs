@@ -8,10 +8,10 @@
 //! that overflow a full bucket. So every other request is admitted exactly as without the import.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use proto::internal::{TokenBucket, Unpoisoned};
+use parking_lot::Mutex;
+use proto::TokenBucket;
 use proto::{ClientId, ConsumerGroup};
 
 use crate::machine::{Quota, QuotaTarget};
@@ -103,7 +103,7 @@ impl Buckets {
         now: Instant,
         act: impl FnOnce(&mut HashMap<QuotaTarget, Pair>, &[(QuotaTarget, Quota)]) -> T,
     ) -> T {
-        let mut pairs = self.0.lock().unpoisoned();
+        let mut pairs = self.0.lock();
         if pairs.len() >= BUCKETS {
             pairs.clear();
         }

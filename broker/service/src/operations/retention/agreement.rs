@@ -10,12 +10,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use proto::internal::ErrorChain;
-use proto::internal::standby::epoch_of;
-use proto::{
-    admin::{LiveSetting, PreviewRetentionRequest},
-    internal::Unpoisoned,
-};
+use proto::ErrorChain;
+use proto::admin::{LiveSetting, PreviewRetentionRequest};
+use proto::standby::epoch_of;
 use raft::NodeId;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
@@ -121,7 +118,7 @@ async fn values_of(ops: &RetentionOps, voter: NodeId) -> LimitValues {
         return LimitValues::new();
     };
     if reported.is_empty() {
-        let compared = ops.compared_limits.lock().unpoisoned();
+        let compared = ops.compared_limits.lock();
         return compared.get(&voter).cloned().unwrap_or_default();
     }
 
@@ -145,7 +142,7 @@ impl RetentionOps {
             });
             compared.insert(NodeId(replica.node_id), values.collect());
         }
-        *self.compared_limits.lock().unpoisoned() = compared;
+        *self.compared_limits.lock() = compared;
     }
 }
 
@@ -200,8 +197,10 @@ async fn count_unread(ops: &Arc<RetentionOps>, limit: DeletionLimit) -> Option<u
         return None;
     }
 
-    let mut request = PreviewRetentionRequest::default();
-    request.setting = Some(LiveSetting { key: limit.key().to_owned(), ..LiveSetting::default() });
+    let request = PreviewRetentionRequest {
+        setting: Some(LiveSetting { key: limit.key().to_owned(), ..LiveSetting::default() }),
+        ..Default::default()
+    };
     let counting = ops.preview_retention(request, Instant::now() + COUNT_TIMEOUT);
     let preview = timeout(COUNT_TIMEOUT, counting).await.ok()?.ok()?;
     preview.error.is_none().then(|| preview.unread.values().sum())

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, stream};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{QueueId, QueueOffset, Topic};
 use tracing::debug;
 

@@ -17,8 +17,9 @@ pub(crate) mod rules;
 pub mod task;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft::NodeId;
 
 use crate::operations::clients::ClientOps;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::remoting::retrying_group;
 use proto::{ConsumerGroup, Timestamp, Topic, queues};
 use tracing::{debug, info};

@@ -113,8 +113,8 @@ fn count(
     deadline: Instant,
 ) -> Result<PreviewRetentionResponse, store::Error> {
     let view = &ops.view;
-    let mut response = PreviewRetentionResponse::default();
-    response.grace_ms = millis(ops.retention_grace());
+    let mut response =
+        PreviewRetentionResponse { grace_ms: millis(ops.retention_grace()), ..Default::default() };
     for (topic, cutoffs) in topics {
         let queues = view.read(|state| queues_of(state, &topic));
         let by_size = view.read(|state| SizeCut::of(state, &topic, cutoffs.bytes))?;
@@ -123,7 +123,11 @@ fn count(
         for queue in queues {
             if Instant::now() >= deadline {
                 let message = "counting timed out".to_owned();
-                response.error = Some(admin::Error { fate: Fate::NotDone.into(), message });
+                response.error = Some(admin::Error {
+                    fate: Fate::NotDone.into(),
+                    message,
+                    ..Default::default()
+                });
                 return Ok(response);
             }
             let unread = view.read(|state| {

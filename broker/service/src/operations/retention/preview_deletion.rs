@@ -227,11 +227,12 @@ impl Counter<'_> {
 
     fn add(&mut self, kind: Kind, topic: Option<&Topic>, group: &str, count: u64) {
         if count > 0 {
-            let mut item = MessageCount::default();
-            item.kind = kind.into();
-            item.topic = topic.map(Topic::to_string).unwrap_or_default();
-            item.group = group.into();
-            item.count = count;
+            let item = MessageCount {
+                kind: kind.into(),
+                topic: topic.map(Topic::to_string).unwrap_or_default(),
+                group: group.into(),
+                count,
+            };
             self.counts.push(item);
         }
     }
@@ -246,7 +247,8 @@ impl Counter<'_> {
             response.counts = self.counts;
         } else {
             let message = "counting timed out".to_owned();
-            response.error = Some(admin::Error { fate: Fate::NotDone.into(), message });
+            response.error =
+                Some(admin::Error { fate: Fate::NotDone.into(), message, ..Default::default() });
         }
         response
     }

@@ -1,10 +1,10 @@
 //! Relocates the few retained messages of old segments, so that those can be deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use raft::LogOffset;
 use tracing::info;
 
@@ -80,12 +80,12 @@ pub(crate) struct DenseSegment(Mutex<Option<(LogOffset, u64)>>);
 impl DenseSegment {
     /// A segment is worth another scan only after it has lost references.
     fn is_known(&self, base: LogOffset, references: u64) -> bool {
-        let last = *self.0.lock().unpoisoned();
+        let last = *self.0.lock();
         matches!(last, Some((known, before)) if known == base && before <= references)
     }
 
     fn remember(&self, base: LogOffset, references: u64) {
-        *self.0.lock().unpoisoned() = Some((base, references));
+        *self.0.lock() = Some((base, references));
     }
 }
 

@@ -10,8 +10,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::internal::ErrorChain;
-use proto::internal::trace::trace_topic;
+use proto::ErrorChain;
+use proto::trace::trace_topic;
 use proto::{Timestamp, Topic};
 use raft::LogOffset;
 use tokio::time::timeout;

@@ -1,14 +1,12 @@
 //! Keeps the recorded filters of a subscription in step with those of its members.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::MutexGuard;
+use proto::v2::{FilterExpression, FilterType};
 use proto::{Filter, TagFilter};
-use proto::{
-    internal::Unpoisoned,
-    v2::{FilterExpression, FilterType},
-};
 use tokio::time::timeout_at;
 
 use super::RolloutOps;
@@ -240,7 +238,7 @@ impl RolloutOps {
     }
 
     pub(super) fn rosters(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Roster>> {
-        self.rosters.lock().unpoisoned()
+        self.rosters.lock()
     }
 }
 

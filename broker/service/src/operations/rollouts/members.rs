@@ -4,10 +4,10 @@
 //! subscription has several filters.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::ErrorChain;
 use proto::{ClientId, ConsumerGroup, Filter, classic, v2::ClientType};
 
 use super::RolloutOps;
@@ -51,7 +51,7 @@ struct Sighting {
 
 impl MemberFilters {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     pub(super) fn disagree(&self, key: &SubscriptionKey) -> bool {

@@ -22,12 +22,13 @@ mod status;
 mod waits;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use crate::operations::clients::ClientOps;
 use crate::operations::messages::MessageOps;
 use crate::replica::{Replica, SubscriptionKey, View};
 use members::MemberFilters;
+use parking_lot::Mutex;
 use roster::Roster;
 use waits::Waits;
 

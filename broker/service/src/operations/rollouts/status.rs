@@ -36,8 +36,7 @@ impl RolloutOps {
 
     pub(crate) fn status(&self, key: &SubscriptionKey) -> RolloutStatus {
         let SubscriptionKey { group, topic } = key;
-        let mut status = RolloutStatus::default();
-        status.topic = topic.to_string();
+        let mut status = RolloutStatus { topic: topic.to_string(), ..Default::default() };
 
         let recorded = self.recorded(key).unwrap_or_default();
         let observation = self.observe(key);
@@ -88,14 +87,13 @@ impl RolloutOps {
 
         let is_waited_for =
             |filter: &Filter| waits.iter().any(|wait| !covers(&wait.reader, filter));
-        let describe = |RecordedFilter { filter, status }: &RecordedFilter| {
-            let mut described = RolloutFilter::default();
-            described.expression = filter.to_string();
-            described.retired_in_ms =
-                roster.remaining_grace(filter, &recorded.filters, observation).map(millis);
-            described.blocking = *status == FilterStatus::Awaited && is_waited_for(filter);
-            described.released = *status == FilterStatus::Released;
-            described
+        let describe = |RecordedFilter { filter, status }: &RecordedFilter| RolloutFilter {
+            expression: filter.to_string(),
+            retired_in_ms: roster
+                .remaining_grace(filter, &recorded.filters, observation)
+                .map(millis),
+            blocking: *status == FilterStatus::Awaited && is_waited_for(filter),
+            released: *status == FilterStatus::Released,
         };
         recorded.filters.iter().map(describe).collect()
     }

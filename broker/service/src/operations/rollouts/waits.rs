@@ -2,10 +2,10 @@
 //! has any, and only reports use them.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use proto::{Filter, QueueId, QueueOffset, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{Filter, QueueId, QueueOffset};
 
 use crate::replica::SubscriptionKey;
 
@@ -27,7 +27,7 @@ pub(super) struct Wait {
 
 impl Waits {
     fn lock(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, HashMap<QueueId, Wait>>> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     /// Notes that a request has stopped at a message which only another member wants.

@@ -9,7 +9,7 @@ use prost::Message as _;
 use proto::admin::ImportedMessage;
 use proto::message::{self, Rules};
 use proto::v2::{self, MessageType};
-use proto::{InvalidMessage, QueueId, Topic, classic, internal::import, queues};
+use proto::{InvalidMessage, QueueId, Topic, classic, import, queues};
 
 use super::submission::{Incoming, Receipt, Source, Submission, lite_topic_of};
 use super::target::{Target, priority_queue};

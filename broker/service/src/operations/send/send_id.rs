@@ -1,7 +1,7 @@
 //! The id by which a gRPC client's retry is recognised, in every topic.
 
 use md5::{Digest, Md5};
-use proto::internal::placement::Digests;
+use proto::placement::Digests;
 use proto::{ClientId, Topic, message, v2};
 
 use super::SendOps;

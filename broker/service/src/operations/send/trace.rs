@@ -1,7 +1,7 @@
 //! Adds the trace events of sends.
 
-use proto::internal::trace::Summary;
 use proto::queues::is_internal;
+use proto::trace::Summary;
 
 use super::SendOps;
 use super::submission::{self, Incoming, Receipt, Receipts, Source, Submission};

@@ -1,10 +1,10 @@
 //! Removes uploaded messages from the replicas, after a last verification of their object.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use futures::{FutureExt, StreamExt, stream};
-use proto::{clock::millis, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::clock::millis;
 
 use super::{CONCURRENT_OBJECTS, OBJECTS_PER_ROUND, TierOps};
 use crate::machine::Command;
@@ -32,7 +32,7 @@ impl JustReadBack {
     }
 
     fn current(&self) -> MutexGuard<'_, Vec<(ObjectName, Instant)>> {
-        let mut objects = self.0.lock().unpoisoned();
+        let mut objects = self.0.lock();
         objects.retain(|(_, read_at)| read_at.elapsed() < READ_BACK_VALIDITY);
         objects
     }

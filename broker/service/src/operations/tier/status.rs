@@ -30,10 +30,12 @@ pub(super) fn pending(replica: &Replica, topic: &Topic) -> Result<Option<Pending
 
 pub(crate) fn of_topic(replica: &Replica, topic: &Topic) -> Result<TopicTierStatus, Error> {
     let view = &replica.view;
-    let mut status = TopicTierStatus::default();
-    status.topic = topic.to_string();
-    status.uploads = view.uploads(topic, retention_ms(replica, topic));
-    status.local_time_ms = view.own_local_time_ms(topic).unwrap_or(0);
+    let mut status = TopicTierStatus {
+        topic: topic.to_string(),
+        uploads: view.uploads(topic, retention_ms(replica, topic)),
+        local_time_ms: view.own_local_time_ms(topic).unwrap_or(0),
+        ..Default::default()
+    };
     if let Some(pending) = pending(replica, topic)? {
         status.pending_messages = pending.messages();
         status.upload_lag_ms = millis(view.now().since(pending.due()));

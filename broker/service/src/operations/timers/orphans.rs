@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use proto::ErrorChain;
 use proto::Timestamp;
-use proto::internal::ErrorChain;
 use tracing::debug;
 
 use super::TimerOps;

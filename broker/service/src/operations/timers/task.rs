@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use commitlog::Bug;
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use tracing::{debug, warn};
 
 use super::TimerOps;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use prost::Message as _;
 use proto::admin::TraceRecord;
-use proto::internal::trace::{self, Summary};
+use proto::trace::{self, Summary};
 use proto::v2::{self, MessageType};
 use proto::{Timestamp, tag_hash};
 

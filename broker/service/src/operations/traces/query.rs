@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use proto::admin::{QueryTracesResponse, TraceEvent, TraceRecord};
-use proto::internal::trace;
+use proto::trace;
 use proto::{Timestamp, Topic};
 use tokio::time::timeout;
 
@@ -77,10 +77,12 @@ impl TraceOps {
         }
         search.add_stored_gaps().await?;
 
-        let mut response = QueryTracesResponse::default();
-        response.is_traced = self.view.read(|state| state.is_traced(topic));
-        response.truncated = search.truncated;
-        response.events = search.events;
+        let mut response = QueryTracesResponse {
+            is_traced: self.view.read(|state| state.is_traced(topic)),
+            truncated: search.truncated,
+            events: search.events,
+            ..Default::default()
+        };
         for event in &mut response.events {
             event.broker_name = self.replica.name().to_string();
         }
@@ -121,9 +123,11 @@ impl Search<'_> {
 
         let topic_id = self.ops.view.read(|state| state.catalog.topics.id(self.topic));
         for found in self.find(self.topic, MessageQuery::Id(id.to_owned()), 0).await? {
-            let mut record = TraceRecord::default();
-            record.event = Some(stored_event(self.topic, &found));
-            record.topic_id = topic_id.map_or(0, |id| id.0);
+            let record = TraceRecord {
+                event: Some(stored_event(self.topic, &found)),
+                topic_id: topic_id.map_or(0, |id| id.0),
+                ..Default::default()
+            };
             records.push(record);
         }
 

@@ -6,11 +6,11 @@
 
 use std::ops::Range;
 
+use proto::TokenBucket;
 use proto::admin::{TraceEvent, TraceRecord};
-use proto::internal::TokenBucket;
-use proto::internal::trace::{self, Summary};
 use proto::name::owning_group;
 use proto::queues::is_internal;
+use proto::trace::{self, Summary};
 use proto::{Queue, QueueId, QueueOffset, Topic};
 
 use super::TraceOps;
@@ -171,9 +171,11 @@ impl TraceOps {
         }
         wire.message_id.clone_from(&message.id);
 
-        let mut record = TraceRecord::default();
-        record.event = Some(wire);
-        record.topic_id = self.topic_id(&event.topic);
+        let record = TraceRecord {
+            event: Some(wire),
+            topic_id: self.topic_id(&event.topic),
+            ..Default::default()
+        };
         packer.add(&record, Some(message));
     }
 

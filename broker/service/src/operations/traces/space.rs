@@ -1,7 +1,7 @@
 //! Decides whether traces may be written. They must not take the space of messages.
 
-use proto::internal::trace::trace_topic;
 use proto::queues::can_write;
+use proto::trace::trace_topic;
 
 use super::TraceOps;
 use crate::replica::trace_buffer::GapCause;

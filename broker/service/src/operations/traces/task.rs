@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway_core::run_blocking;
+use proto::TokenBucket;
 use proto::admin::TraceRecord;
-use proto::internal::TokenBucket;
-use proto::internal::{ErrorChain, trace};
+use proto::{ErrorChain, trace};
 use proto::{QueueId, Timestamp};
 use raft::{LogIndex, NodeId};
 use tokio::time::{sleep, timeout};
@@ -142,8 +142,7 @@ impl TraceOps {
             let mut event = trace::gap_event("", time.0, cause.to_string());
             event.topic.extend(topic.as_ref().map(proto::Topic::as_str));
 
-            let mut record = TraceRecord::default();
-            record.event = Some(event);
+            let record = TraceRecord { event: Some(event), ..Default::default() };
             packer.add(&record, None);
         }
 

@@ -1,10 +1,11 @@
 //! Records the leader's counts in the log, and reads them together with those not yet recorded.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, internal::Unpoisoned, remoting};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, remoting};
 
 use super::TrafficOps;
 use crate::machine::{Command, Count, History, RecordTraffic, Series, Span};
@@ -34,7 +35,7 @@ struct Pending {
 
 impl Recorder {
     fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unpoisoned()
+        self.pending.lock()
     }
 }
 

@@ -2,11 +2,12 @@
 //! a new leader has them too.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway_core::run_blocking;
-use proto::internal::{ErrorChain, Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::ErrorChain;
 use proto::{ConsumerGroup, Topic, admin::TrafficSample, clock::wall_now};
 
 use super::TrafficOps;
@@ -52,7 +53,7 @@ pub(crate) struct Samples(Mutex<VecDeque<Sample>>);
 
 impl Samples {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Sample>> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     fn push(&self, sample: Sample) {
@@ -74,13 +75,11 @@ impl Samples {
                 Err(_) if points.len() < MAX_SUBJECTS => Point::default(),
                 Err(_) => continue,
             };
-            history.extend(ticks.clone().map(|tick| {
-                let mut sample = TrafficSample::default();
-                sample.time_ms = tick * INTERVAL_MS;
-                sample.lag = point.lag;
-                sample.produced_per_second = point.produced as f64 / seconds;
-                sample.delivered_per_second = point.delivered as f64 / seconds;
-                sample
+            history.extend(ticks.clone().map(|tick| TrafficSample {
+                time_ms: tick * INTERVAL_MS,
+                lag: point.lag,
+                produced_per_second: point.produced as f64 / seconds,
+                delivered_per_second: point.delivered as f64 / seconds,
             }));
         }
         history

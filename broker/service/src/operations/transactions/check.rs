@@ -5,14 +5,14 @@
 //! count.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Instant;
 
 use futures::{StreamExt, stream};
-use proto::internal::ErrorChain;
+use parking_lot::Mutex;
+use proto::ErrorChain;
+use proto::clock::millis;
 use proto::v2::{RecoverOrphanedTransactionCommand, TelemetryCommand, telemetry_command};
 use proto::{ClientId, Topic, TransactionId};
-use proto::{clock::millis, internal::Unpoisoned};
 use tracing::{debug, info};
 
 use super::TransactionOps;
@@ -50,7 +50,7 @@ impl TransactionOps {
         let unreachable = Mutex::new(BTreeSet::new());
         let check_transactions = |orphan: Transaction| async {
             let sender = (orphan.topic.clone(), orphan.client.clone());
-            if unreachable.lock().unpoisoned().contains(&sender) {
+            if unreachable.lock().contains(&sender) {
                 return (orphan, Err(CheckFailure::Deaf));
             }
             let event = self.trace_event(Kind::TransactionChecked, &orphan);
@@ -73,7 +73,7 @@ impl TransactionOps {
                 }
             };
             if outcome == Err(CheckFailure::Deaf) {
-                unreachable.lock().unpoisoned().insert(sender);
+                unreachable.lock().insert(sender);
             }
             if let (Some(event), Ok(recipient)) = (event, &outcome) {
                 let client = Some(recipient.clone());

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use commitlog::Bug;
 use futures::{StreamExt, stream::FuturesUnordered};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{ClientId, Timestamp, Topic, remoting::producer_group};
 use tracing::debug;
 

@@ -2,7 +2,7 @@
 
 use gateway_core::Security;
 use gateway_core::auth::{self, AuthMode, InvalidSetting};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::users::Record;
 use tracing::warn;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gateway_core::{Directory, RemoteDirectory, auth::Authorizer};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::users::Record;
 use tracing::{debug, info, warn};
 

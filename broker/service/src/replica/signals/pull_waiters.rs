@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Instant;
 
-use proto::{QueueId, Topic, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{QueueId, Topic};
 
 use super::long_poll::TooManyWaiters;
 
@@ -109,7 +110,7 @@ impl PullWaiters {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unpoisoned()
+        self.inner.lock()
     }
 }
 

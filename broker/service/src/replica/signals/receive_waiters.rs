@@ -1,10 +1,11 @@
 //! Wakes the tasks of the long polls that [`LongPolls`] selects.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use proto::{Timestamp, Topic, internal::Unpoisoned};
+use parking_lot::Mutex;
+use proto::{Timestamp, Topic};
 use tokio::sync::{Notify, oneshot};
 
 use super::long_poll::{LongPolls, SubscriptionKey, TooManyWaiters, WaitId};
@@ -120,8 +121,8 @@ impl ReceiveWaiters {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
-        self.inner.lock().unpoisoned()
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Inner> {
+        self.inner.lock()
     }
 }
 

@@ -5,9 +5,10 @@
 //! of a wildcard group all read the same lite topics, so they share one set.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use proto::{ClientId, ConsumerGroup, QueueId, Topic, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ClientId, ConsumerGroup, QueueId, Topic};
 use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
@@ -43,7 +44,7 @@ pub(crate) struct Pending {
 
 impl Subscriber {
     pub(crate) fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unpoisoned()
+        self.pending.lock()
     }
 
     fn add(&self, queue: QueueId) {
@@ -60,11 +61,11 @@ impl Subscriber {
 
 impl Subscribers {
     fn lock(&self) -> MutexGuard<'_, HashMap<(ConsumerGroup, ClientId), Arc<Subscriber>>> {
-        self.clients.lock().unpoisoned()
+        self.clients.lock()
     }
 
     fn wildcards(&self) -> MutexGuard<'_, HashMap<Topic, HashMap<ConsumerGroup, WildcardGroup>>> {
-        self.wildcards.lock().unpoisoned()
+        self.wildcards.lock()
     }
 
     pub(crate) fn of(&self, group: &ConsumerGroup, client: &ClientId) -> Arc<Subscriber> {

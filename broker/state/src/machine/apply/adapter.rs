@@ -2,16 +2,16 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 use commitlog::{Bug, position::LogOffset};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use proto::{QueueId, QueueOffset, Timestamp};
 use raft::internal::Sends;
 use raft::{ApplyError, Checkpoint, CheckpointError, DiskSpaceCheck, Entry, Scrub, StateMachine};
 
-use super::lock::WriterFirstLock;
 use crate::machine::base::keys::membership;
 use crate::machine::base::{self, Effect, Outcome};
 use crate::machine::state::State;
@@ -39,7 +39,7 @@ type ReadGuard<'a> = tests::steps::Held<RwLockReadGuard<'a, State>>;
 /// A shared read handle to the state. Reads never see a partial `apply`, and block the next one:
 /// hold the guard briefly, and never wait while holding it.
 #[derive(Debug, Clone)]
-pub struct SharedState(Arc<WriterFirstLock<State>>);
+pub struct SharedState(Arc<RwLock<State>>);
 
 impl SharedState {
     /// # Panics
@@ -65,7 +65,7 @@ impl Machine {
         segment: u64,
         on_effects: impl Fn(&[Effect]) + Send + Sync + 'static,
     ) -> Result<Self, store::Error> {
-        let state = SharedState(Arc::new(WriterFirstLock::new(State::open(kv, segment)?)));
+        let state = SharedState(Arc::new(RwLock::new(State::open(kv, segment)?)));
         Ok(Self { state, must_flush: Arc::default(), on_effects: Box::new(on_effects) })
     }
 

@@ -22,7 +22,6 @@ mod keys_test;
 #[cfg(test)]
 mod limits_test;
 mod lite;
-mod lock;
 pub mod mark;
 mod raise_level;
 mod rollouts;

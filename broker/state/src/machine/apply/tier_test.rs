@@ -85,10 +85,7 @@ fn skip_blocks(id: ObjectId, first: u64, last: u64) -> Command {
 }
 
 fn offsets(first: u64, last: u64) -> OffsetRange {
-    let mut range = OffsetRange::default();
-    range.first_offset = first;
-    range.last_offset = last;
-    range
+    OffsetRange { first_offset: first, last_offset: last, ..Default::default() }
 }
 
 fn rebuild_topic(first: ObjectId, start: u64) -> Command {

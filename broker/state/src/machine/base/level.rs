@@ -16,7 +16,7 @@ use super::codec::{DecodeError, Encoding, Input};
 
 /// The highest feature level that this release supports. `docs/protocol/commands.md` lists the
 /// commands of each level.
-pub const LEVEL: u32 = proto::internal::build_info::FEATURE_LEVEL;
+pub const LEVEL: u32 = proto::build_info::FEATURE_LEVEL;
 
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
 pub const SHARED_RECORDS: u32 = 2;
@@ -62,7 +62,7 @@ pub(crate) const WIDE_TICKETS: u32 = 9;
 pub const TIER_RECOVERY: u32 = 9;
 
 /// From this level on, a specification is stored with one command, and a deletion leaves a tombstone.
-pub const SPECS: u32 = proto::internal::spec::LEVEL;
+pub const SPECS: u32 = proto::spec::LEVEL;
 
 /// From this level on, members with different filters skip no message for each other.
 pub const ROLLOUTS: u32 = 10;
@@ -77,7 +77,7 @@ pub(crate) const UNCOUNTED_COPIES: u32 = 10;
 pub const DROPPED_TIMERS: u32 = 10;
 
 /// From this level on, keys are handed over at a change of placement, and a topic can deduplicate.
-pub const PLACED_SENDS: u32 = proto::internal::placement::LEVEL;
+pub const PLACED_SENDS: u32 = proto::placement::LEVEL;
 
 /// From this level on, the limits that delete messages are recorded.
 pub const AGREED_LIMITS: u32 = 10;
@@ -89,16 +89,16 @@ pub(crate) const FORKS: u32 = 10;
 pub(crate) const SEND_TOTAL: u32 = 10;
 
 /// From this level on, a repeat is told by its content, and a half message takes its key at its commit.
-pub const EXACT_KEYS: u32 = proto::internal::placement::EXACT_KEYS_LEVEL;
+pub const EXACT_KEYS: u32 = proto::placement::EXACT_KEYS_LEVEL;
 
 /// From this level on, a consumer group can read every lite topic of its parent.
 pub const WILDCARD_GROUPS: u32 = 10;
 
 /// From this level on, a topic can be traced.
-pub const TRACES: u32 = proto::internal::trace::LEVEL;
+pub const TRACES: u32 = proto::trace::LEVEL;
 
 /// From this level on, lifted quotas and missed deletions are recorded, so that others catch up.
-pub const CATCH_UP: u32 = proto::internal::spec::CATCH_UP_LEVEL;
+pub const CATCH_UP: u32 = proto::spec::CATCH_UP_LEVEL;
 
 /// From this level on, a rollout records its order, and a pop sets messages aside without a delivery.
 pub const ORDERED_ROLLOUTS: u32 = 11;

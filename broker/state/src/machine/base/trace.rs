@@ -5,7 +5,7 @@ use std::ops::Range;
 use commitlog::position::LogOffset;
 pub use proto::admin::trace_event::Kind;
 use proto::admin::{OffsetRange, TraceEvent, TraceRecord};
-use proto::internal::trace::Summary;
+use proto::trace::Summary;
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 /// Something that happened to messages of a traced topic, or to their retries or dead letters.
@@ -94,18 +94,17 @@ impl Event {
 
     /// A record of the event for these entries, without the id of its topic.
     pub fn to_range_record(&self, queue: QueueId, offsets: &[Range<QueueOffset>]) -> TraceRecord {
-        let to_wire = |range: &Range<QueueOffset>| {
-            let mut wire = OffsetRange::default();
-            wire.queue_id = queue.0;
-            wire.first_offset = range.start.0;
-            wire.last_offset = range.end.0 - 1;
-            wire
+        let to_wire = |range: &Range<QueueOffset>| OffsetRange {
+            queue_id: queue.0,
+            first_offset: range.start.0,
+            last_offset: range.end.0 - 1,
         };
 
-        let mut record = TraceRecord::default();
-        record.event = Some(self.to_wire());
-        record.ranges = offsets.iter().map(to_wire).collect();
-        record
+        TraceRecord {
+            event: Some(self.to_wire()),
+            ranges: offsets.iter().map(to_wire).collect(),
+            ..Default::default()
+        }
     }
 
     /// The approximate memory that it takes.

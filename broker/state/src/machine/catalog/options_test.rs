@@ -12,10 +12,8 @@ use crate::machine::apply::table::Command;
 use crate::machine::base::{Outcome, Rejection};
 
 fn put_group_options(version: u64, deleted: bool) -> Command {
-    let mut options = GroupOptions::default();
-    options.version = version;
-    options.deleted = deleted;
-    options.notify_disabled = !deleted;
+    let mut options =
+        GroupOptions { version, deleted, notify_disabled: !deleted, ..Default::default() };
     let options = options.encode_to_vec().into();
     Command::PutGroupOptions(PutGroupOptions { group: group(), options })
 }
@@ -23,8 +21,7 @@ fn put_group_options(version: u64, deleted: bool) -> Command {
 #[test]
 fn topic_options_survive_a_restart_but_not_their_topic() {
     let mut script = Script::with_messages(1);
-    let mut options = TopicOptions::default();
-    options.order = Some(true);
+    let options = TopicOptions { order: Some(true), ..Default::default() };
     let counts = QueueCounts { read: 1, write: 1, permission: Permission::ReadWrite };
     let queues = PutQueues { topic: topic(), config: config(1, 9), counts };
     let put = PutTopicOptions { queues, options: options.encode_to_vec().into() };

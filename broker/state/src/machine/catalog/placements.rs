@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use proto::admin::{KeyPlacement, Placement, TopicKeys};
-use proto::internal::placement::writable;
+use proto::placement::writable;
 use proto::{Topic, placement_rpc::PlacementHistory};
 
 use super::commands::{spec::RouteKeys, topics::TopicConfig};

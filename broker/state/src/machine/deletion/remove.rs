@@ -1,7 +1,7 @@
 //! Applies `RemoveDrainedTopic`: removes a topic from this broker group once it has no pending
 //! data.
 
-use proto::internal::trace;
+use proto::trace;
 use proto::{ConsumerGroup, QueueId, Topic, queues::is_internal};
 
 use crate::machine::base::{Outcome, Rejection, level};

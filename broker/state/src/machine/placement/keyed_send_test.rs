@@ -1,7 +1,7 @@
 //! The rules by which a message counts as a repeat.
 
 use commitlog::position::LogOffset;
-use proto::internal::placement::Digests;
+use proto::placement::Digests;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::commands::{ExpireKeys, KeyMode, KeyedSend, RecordPurge, Sends};

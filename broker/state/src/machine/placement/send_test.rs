@@ -26,10 +26,12 @@ pub(in crate::machine) fn put(script: &mut Script, queues: u32, rule: &str, max_
     let config = config(queues, queues.into());
     let hosts = writable_hosts(&config);
     let history = script.state.catalog.placement_history(&topic());
-    let mut keys = TopicKeys::default();
-    keys.placement = match history.and_then(|history| history.placement()) {
-        Some(placement) => placement.changed(hosts, config.version),
-        None => KeyPlacement::initial(hosts),
+    let mut keys = TopicKeys {
+        placement: match history.and_then(|history| history.placement()) {
+            Some(placement) => placement.changed(hosts, config.version),
+            None => KeyPlacement::initial(hosts),
+        },
+        ..Default::default()
     };
     let settings: &mut Deduplication = keys.deduplication.get_or_insert_default();
     settings.key = rule.into();

@@ -62,7 +62,7 @@ impl Queues {
 
         // No entry refers to a repeat, so only new messages keep the segment and wake consumers.
         if new_count > 0 {
-            if c.topic.as_str() != proto::internal::trace::TOPIC {
+            if c.topic.as_str() != proto::trace::TOPIC {
                 core.count_sent(new_count);
             } else if !is_broker_trace(core, c) {
                 core.count_served(new_count);

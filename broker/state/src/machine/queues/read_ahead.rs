@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use proto::{QueueId, QueueOffset, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{QueueId, QueueOffset};
 
 use super::{keys, keys::consume_queue::CheckedEntry};
 use crate::store::{self, Kv, TopicId, corrupt};
@@ -84,7 +85,7 @@ impl ReadAhead {
     }
 
     fn lock(&self) -> MutexGuard<'_, Windows> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 }
 

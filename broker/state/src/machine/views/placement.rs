@@ -133,9 +133,11 @@ impl State {
             let offsets = start..successor.first_offset(queue);
             start = offsets.end;
             let own = unacknowledged.iter().filter(|(offset, _)| offsets.contains(offset));
-            let mut backlog = HandoverBacklog::default();
-            backlog.undelivered = offsets.end.0.saturating_sub(next.max(offsets.start).0);
-            backlog.unacknowledged = own.clone().count() as u64;
+            let mut backlog = HandoverBacklog {
+                undelivered: offsets.end.0.saturating_sub(next.max(offsets.start).0),
+                unacknowledged: own.clone().count() as u64,
+                ..Default::default()
+            };
             if backlog.undelivered + backlog.unacknowledged == 0 {
                 continue;
             }
@@ -163,11 +165,12 @@ impl State {
         let held = |queue: QueueId| {
             let progress = self.progress(group, topic, queue)?;
             let first = history.arrivals_in(finished, queue).last()?.first_offset(queue);
-            let mut held = HeldQueue::default();
-            held.queue_id = queue.0;
-            held.placement_version = history.arrivals_in(finished, queue).next()?.version;
-            held.messages = progress.lag().min(progress.max.0.saturating_sub(first.0));
-            Some(held)
+            Some(HeldQueue {
+                queue_id: queue.0,
+                placement_version: history.arrivals_in(finished, queue).next()?.version,
+                messages: progress.lag().min(progress.max.0.saturating_sub(first.0)),
+                ..Default::default()
+            })
         };
         let queues = self.topic(topic).map_or(0, TopicState::readable);
         (0..queues).map(QueueId).filter_map(held).collect()

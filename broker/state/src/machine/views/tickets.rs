@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use proto::internal::WideTicket;
+use proto::remoting::WideTicket;
 use proto::remoting::{EntryTicket, Ticket};
 use proto::{Queue, QueueId, QueueOffset, Topic};
 
@@ -117,7 +117,7 @@ fn shift_at(shifts: &[(QueueOffset, u64)], offset: QueueOffset) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use proto::internal::topic_id_in;
+    use proto::remoting::topic_id_in;
 
     use super::*;
     use crate::machine::apply::script::{Script, config, message, put_topic};

@@ -9,10 +9,10 @@ mod store_test;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use proto::internal::ErrorChain;
+use parking_lot::{Mutex, RwLock};
+use proto::ErrorChain;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompactionStyle,
@@ -116,7 +116,7 @@ impl Rocks {
     }
 
     fn with<T>(&self, work: impl FnOnce(&OpenDb) -> Result<T, Error>) -> Result<T, Error> {
-        let db = self.db.read().unwrap_or_else(PoisonError::into_inner);
+        let db = self.db.read();
         let done = work(db.as_ref().expect("nobody uses a store that is being replaced"));
         if let Err(error) = &done
             && error.is_corruption()
@@ -213,7 +213,7 @@ impl Kv for Rocks {
     }
 
     fn flush(&self, when: Durable) -> Result<(), Error> {
-        let mut trims = self.trims.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut trims = self.trims.lock();
         self.with(|open| {
             if open.is_flushed()? {
                 for (family, key) in std::mem::take(&mut trims.covered) {
@@ -232,7 +232,7 @@ impl Kv for Rocks {
     }
 
     fn trim(&self, family: Family, key: &[u8]) -> Result<(), Error> {
-        let mut trims = self.trims.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut trims = self.trims.lock();
         // Keys of trimmed families ascend, so a family's newest trim supersedes the earlier ones.
         trims.requested.retain(|(other, _)| *other != family);
         trims.requested.push((family, key.to_vec()));
@@ -298,10 +298,10 @@ impl Kv for Rocks {
     }
 
     fn restore(&self, from: &Path) -> Result<(), Error> {
-        let mut db = self.db.write().unwrap_or_else(PoisonError::into_inner);
+        let mut db = self.db.write();
         // Close the database first: the directory can be open only once.
         *db = None;
-        *self.trims.lock().unwrap_or_else(PoisonError::into_inner) = Trims::default();
+        *self.trims.lock() = Trims::default();
         let path = &self.config.path;
         std::fs::create_dir_all(path).map_err(io("create directory", path))?;
         empty(path).map_err(io("empty", path))?;

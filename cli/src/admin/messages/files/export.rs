@@ -113,8 +113,7 @@ impl Export {
 
     async fn write(&self, session: &Session, topic: &Topic, out: impl Write) -> Result<Counts> {
         let range = self.times.request();
-        let mut query = BrowseMessagesRequest::default();
-        query.topic = topic.to_string();
+        let mut query = BrowseMessagesRequest { topic: topic.to_string(), ..Default::default() };
         query.broker_name.extend(self.broker.as_ref().map(BrokerName::as_str));
         query.queue_id = self.queue;
         query.from_ms = range.from_ms;

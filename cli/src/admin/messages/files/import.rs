@@ -230,10 +230,11 @@ impl Import {
     }
 
     fn request(&self) -> ImportMessagesRequest {
-        let mut request = ImportMessagesRequest::default();
-        request.topic = self.topic.to_string();
-        request.nonce = rand::random::<[u8; 16]>().to_vec().into();
-        request
+        ImportMessagesRequest {
+            topic: self.topic.to_string(),
+            nonce: rand::random::<[u8; 16]>().to_vec().into(),
+            ..Default::default()
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use flate2::read::MultiGzDecoder;
 use md5::{Digest, Md5};
 use prost::Message as _;
-use proto::{Topic, admin::ImportedMessage, internal::import, limits::GRPC_BYTES};
+use proto::{Topic, admin::ImportedMessage, import, limits::GRPC_BYTES};
 use serde_json::{Map, Value};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::{admin::ImportMessagesResponse, internal::import};
+use proto::{admin::ImportMessagesResponse, import};
 
 /// Under a rate or a quota, a batch holds this part of a second's worth. The leader's wait for the
 /// quota is then short, even if producers take most of it.
@@ -57,9 +57,11 @@ mod tests {
         assert_eq!(BatchSize::for_rate(None), BatchSize::MAX);
         assert_eq!(BatchSize::for_rate(Some(1)).messages, 1);
 
-        let mut response = ImportMessagesResponse::default();
-        response.quota_messages_per_second = 100;
-        response.quota_bytes_per_second = u64::MAX;
+        let response = ImportMessagesResponse {
+            quota_messages_per_second: 100,
+            quota_bytes_per_second: u64::MAX,
+            ..Default::default()
+        };
         let sizes = [None, Some(50)].map(|rate| BatchSize::for_rate(rate).within_quota(&response));
         assert_eq!(sizes, [10, 5].map(|messages| BatchSize { messages, ..BatchSize::MAX }));
     }

@@ -2,17 +2,12 @@
 
 mod older;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Mutex,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
-use proto::internal::trace::is_traced;
-use proto::{
-    admin::{AlterSpecRequest, AlterSpecResponse, GroupSpec, ListSpecsRequest, TopicSpec},
-    internal::Unpoisoned,
-};
+use parking_lot::Mutex;
+use proto::admin::{AlterSpecRequest, AlterSpecResponse, GroupSpec, ListSpecsRequest, TopicSpec};
+use proto::trace::is_traced;
 
 use super::{Session, if_served};
 use crate::{failure::Failure, terminal};
@@ -30,9 +25,7 @@ pub(crate) struct Specs {
 impl Specs {
     /// Fails unless every broker group responds.
     pub(crate) async fn read(session: &Session) -> Result<Self, Failure> {
-        let mut request = ListSpecsRequest::default();
-        request.all_topics = true;
-        request.all_groups = true;
+        let request = ListSpecsRequest { all_topics: true, all_groups: true, ..Default::default() };
         let call =
             session.call(request, |mut c, r| async move { if_served(c.list_specs(r).await) });
         let listed = match call.await? {
@@ -48,15 +41,11 @@ impl Specs {
 }
 
 pub(crate) fn topic_request(change: TopicSpec) -> AlterSpecRequest {
-    let mut request = AlterSpecRequest::default();
-    request.topic = Some(change);
-    request
+    AlterSpecRequest { topic: Some(change), ..Default::default() }
 }
 
 pub(crate) fn group_request(change: GroupSpec) -> AlterSpecRequest {
-    let mut request = AlterSpecRequest::default();
-    request.group = Some(change);
-    request
+    AlterSpecRequest { group: Some(change), ..Default::default() }
 }
 
 /// Prints a warning for a change that may reorder or repeat messages.
@@ -145,14 +134,14 @@ fn forgotten_keys(response: &AlterSpecResponse) -> Option<String> {
 static WARNINGS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 fn warn_once(warning: &str) {
-    if !warning.is_empty() && WARNINGS.lock().unpoisoned().insert(warning.to_owned()) {
+    if !warning.is_empty() && WARNINGS.lock().insert(warning.to_owned()) {
         terminal::warn(warning);
     }
 }
 
 /// Whether a change or a dry run of this command has printed a warning.
 pub(crate) fn has_warned() -> bool {
-    !WARNINGS.lock().unpoisoned().is_empty()
+    !WARNINGS.lock().is_empty()
 }
 
 /// Prints the warning of a change without making it.

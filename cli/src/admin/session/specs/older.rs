@@ -10,8 +10,8 @@ use proto::{
         SpecListing, SwitchGroup, TopicConfig, TopicHost, TopicInfo, TopicSpec, UpdateTopicRequest,
         change_request::Change,
     },
-    internal::spec::{Catalog, StoredGroup, StoredTopic, changed_attributes, validate_topic},
     lite::AttributeMap,
+    spec::{Catalog, StoredGroup, StoredTopic, changed_attributes, validate_topic},
     v2::{MessageType, Permission},
 };
 
@@ -46,19 +46,21 @@ pub(super) async fn list(session: &Session) -> Result<ListSpecsResponse, Failure
     let groups = list!(session, list_groups, ListGroupsRequest {});
     let queues = list!(session, list_queue_configs, ListQueueConfigsRequest::default());
     let options = list!(session, list_group_options, ListGroupOptionsRequest::default());
-    let mut listing = SpecListing::default();
-    listing.topics = topics.topics;
-    listing.queues = queues.queues;
-    listing.groups = groups.groups;
-    listing.options = options.options;
-    listing.attributes =
-        list!(session, list_attributes, ListAttributesRequest::default()).attributes;
+    let listing = SpecListing {
+        topics: topics.topics,
+        queues: queues.queues,
+        groups: groups.groups,
+        options: options.options,
+        attributes: list!(session, list_attributes, ListAttributesRequest::default()).attributes,
+        ..Default::default()
+    };
     let catalog = Catalog::from(listing);
-    let mut response = ListSpecsResponse::default();
-    response.error = topics.error.or(groups.error).or(queues.error).or(options.error);
-    response.topics = catalog.topics.values().map(StoredTopic::spec).collect();
-    response.groups = catalog.groups.values().map(StoredGroup::spec).collect();
-    Ok(response)
+    Ok(ListSpecsResponse {
+        error: topics.error.or(groups.error).or(queues.error).or(options.error),
+        topics: catalog.topics.values().map(StoredTopic::spec).collect(),
+        groups: catalog.groups.values().map(StoredGroup::spec).collect(),
+        ..Default::default()
+    })
 }
 
 pub(super) async fn alter(
@@ -95,7 +97,7 @@ async fn alter_topic(session: &Session, spec: TopicSpec) -> Result<AlterSpecResp
         let address = session.address();
         return Err(invalid(format!("{address} runs an earlier release, without a local time")));
     }
-    if proto::internal::trace::is_traced(&spec) {
+    if proto::trace::is_traced(&spec) {
         let address = session.address();
         return Err(invalid(format!("{address} runs an earlier release, without traces")));
     }
@@ -128,11 +130,12 @@ async fn alter_topic(session: &Session, spec: TopicSpec) -> Result<AlterSpecResp
         change(session, Change::PutRetention(retention.clone())).await?;
     }
     stored.set_retention(&retention);
-    let mut response = AlterSpecResponse::default();
-    response.created = old.is_none();
-    response.topic = (!stored.queues.is_empty()).then(|| stored.spec());
-    response.topic_info = Some(stored.info);
-    Ok(response)
+    Ok(AlterSpecResponse {
+        created: old.is_none(),
+        topic: (!stored.queues.is_empty()).then(|| stored.spec()),
+        topic_info: Some(stored.info),
+        ..Default::default()
+    })
 }
 
 /// Gives `hosts`, whose settings are equal, those settings. The first releases have one queue count,
@@ -194,8 +197,7 @@ async fn alter_group(session: &Session, spec: GroupSpec) -> Result<AlterSpecResp
     scoped.scope.group = Some(name.parse().map_err(invalid)?);
     let mut listed = list!(scoped, list_groups, ListGroupsRequest {}).groups.into_iter();
     let config = listed.find(|config| config.group == *name);
-    let mut response = AlterSpecResponse::default();
-    response.created = config.is_none();
+    let mut response = AlterSpecResponse { created: config.is_none(), ..Default::default() };
     let mut old = StoredGroup::new(name);
     old.config = config.unwrap_or(old.config);
     let mut list = ListGroupOptionsRequest::default();
@@ -215,8 +217,7 @@ async fn alter_group(session: &Session, spec: GroupSpec) -> Result<AlterSpecResp
         options != old.options
     };
     if let Some(options) = parts.options.filter(has_changed) {
-        let mut request = PutGroupOptionsRequest::default();
-        request.options = Some(options);
+        let request = PutGroupOptionsRequest { options: Some(options) };
         call!(session, put_group_options, request);
     }
     if let Some(config) = parts.config {

@@ -4,8 +4,8 @@ use anyhow::{Context, Result, ensure};
 use proto::{
     ConsumerGroup,
     admin::{ExponentialBackoff, GroupSpec, RetryBackoff},
-    internal::lite::AllGroupAttributes,
-    internal::spec::StoredGroup,
+    lite::AllGroupAttributes,
+    spec::StoredGroup,
 };
 
 use super::{

@@ -6,9 +6,9 @@ use anyhow::{Context, Result, ensure};
 use proto::{
     BrokerName, Topic,
     admin::{TopicHost, TopicSpec},
-    internal::placement::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS},
-    internal::spec::{permission_word, validate_topic},
     lite::TopicAttributes,
+    placement::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS},
+    spec::{permission_word, validate_topic},
     topic_attributes::types,
     v2::{MessageType, Permission},
 };
@@ -75,9 +75,11 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<WantedTopic> {
         spec.attributes = parsed.with_context(|| format!("line {}", attributes.line))?.to_map();
     }
 
-    let mut defaults = TopicHost::default();
-    defaults.write_queues = Some(DEFAULT_QUEUES);
-    defaults.permission = Some(Permission::ReadWrite.into());
+    let defaults = TopicHost {
+        write_queues: Some(DEFAULT_QUEUES),
+        permission: Some(Permission::ReadWrite.into()),
+        ..Default::default()
+    };
     let any_host = host(node, &defaults)?;
     if let Some(brokers) = given(node, "brokers")? {
         spec.hosts = hosts(brokers, &any_host)?;

@@ -5,8 +5,8 @@ use std::{fmt::Display, str::FromStr};
 use anyhow::{Result, anyhow};
 use proto::{
     clock::millis,
-    internal::spec::FOREVER,
     lite::AttributeMap,
+    spec::FOREVER,
     units::{parse_duration, parse_size},
 };
 

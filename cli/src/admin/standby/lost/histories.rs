@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use futures::future::join_all;
 use proto::admin::GroupStatus;
-use proto::internal::standby::epoch_of;
 use proto::raft_rpc::LogId;
+use proto::standby::epoch_of;
 use proto::standby_rpc::{Export, Standing, View};
 
 use crate::admin::session::{Session, nodes};
@@ -116,9 +116,7 @@ impl<'a> History<'a> {
         }
 
         for replica in self.replicas.iter().filter(|replica| replica.status.left_behind.is_some()) {
-            let mut export = Export::default();
-            export.last = Some(last_of(self.longest()));
-            export.is_complete = is_complete;
+            let export = Export { last: Some(last_of(self.longest())), is_complete };
 
             let mut client = replica.client.clone();
             if let Err(status) = client.record_export(session.operator.request(export)).await {

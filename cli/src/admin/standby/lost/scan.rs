@@ -179,8 +179,7 @@ async fn read(
     replica: &Replica,
     mut on_page: impl FnMut(Page) -> Result<()>,
 ) -> Result<()> {
-    let mut message = ReadLostMessagesRequest::default();
-    message.accepts_gaps = true;
+    let message = ReadLostMessagesRequest { accepts_gaps: true };
     let request = session.operator.request_without_timeout(message);
 
     let mut client = replica.client.clone();

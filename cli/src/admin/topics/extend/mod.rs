@@ -10,7 +10,7 @@ mod verdict;
 use anyhow::{Result, bail};
 use clap::Args;
 use futures::{StreamExt as _, future::join_all, stream};
-use proto::{Topic, admin::TopicSpec, internal::trace, queues::is_internal};
+use proto::{Topic, admin::TopicSpec, queues::is_internal, trace};
 
 use self::{
     pattern::Pattern,

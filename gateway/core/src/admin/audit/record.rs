@@ -129,7 +129,11 @@ impl Record {
             (Code::InvalidArgument | Code::FailedPrecondition, _) => Fate::Rejected,
             _ => Fate::Unknown,
         };
-        self.end(Some(&Error { fate: fate.into(), message: status.message().to_owned() }));
+        self.end(Some(&Error {
+            fate: fate.into(),
+            message: status.message().to_owned(),
+            ..Default::default()
+        }));
     }
 }
 

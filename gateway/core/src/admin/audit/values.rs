@@ -91,8 +91,7 @@ impl Reader<'_> {
                     .map(|config| to_json("GroupConfig", config))
             }
             Subject::GroupOptions => {
-                let mut request = ListGroupOptionsRequest::default();
-                request.group = name.to_owned();
+                let request = ListGroupOptionsRequest { group: name.to_owned() };
                 let all = call!(self, ListGroupOptions, request).options;
                 all.iter()
                     .find(|options| options.group == name)
@@ -146,8 +145,7 @@ impl Reader<'_> {
 
     async fn topic(&self) -> Option<Value> {
         let Some(name) = &self.node.scope.topic else { return Some(Value::Null) };
-        let mut request = ListQueueConfigsRequest::default();
-        request.topic = name.to_string();
+        let request = ListQueueConfigsRequest { topic: name.to_string(), ..Default::default() };
         let (topics, queues) = tokio::join!(
             async { Some(call!(self, ListTopics, ListTopicsRequest {}).topics) },
             async { Some(call!(self, ListQueueConfigs, request).queues) },

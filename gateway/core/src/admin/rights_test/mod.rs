@@ -192,10 +192,9 @@ fn a_call_needs_a_right_on_everything_that_it_names() {
 
 #[test]
 fn changes_of_users_and_the_requests_of_nodes_need_a_super_user() {
-    let mut with_parts = AlterSpecRequest::default();
-    with_parts.parts = Some(SpecParts::default());
-    let mut with_deletion = AlterSpecRequest::default();
-    with_deletion.missed_deletion = Some(MissedDeletion::default());
+    let with_parts = AlterSpecRequest { parts: Some(SpecParts::default()), ..Default::default() };
+    let with_deletion =
+        AlterSpecRequest { missed_deletion: Some(MissedDeletion::default()), ..Default::default() };
 
     let of_user = ChangeUserRequest::default().permissions();
     for permissions in [of_user, with_parts.permissions(), with_deletion.permissions()] {

@@ -9,7 +9,7 @@ use prost::encoding::{bytes as length_delimited, uint64};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use proto::admin::LimitedKind;
-use proto::internal::lite::BIND_TOPIC;
+use proto::lite::BIND_TOPIC;
 use proto::users::permission::Kind;
 
 const PACKAGE: &str = "raftmq.admin.v1";

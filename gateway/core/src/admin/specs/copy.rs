@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use proto::{
     BrokerName,
     admin::{ChangeRequest, Error, ListSpecsRequest, Quota, change_request::Change},
-    internal::spec::{Catalog, StoredGroup},
+    spec::{Catalog, StoredGroup},
 };
 
 use super::write::Write;
@@ -32,8 +32,7 @@ impl Fanout {
         if to.is_empty() || from.len() < 2 || self.have_equal_stamps(caller, from).await {
             return Ok(());
         }
-        let mut request = ListSpecsRequest::default();
-        request.all_groups = true;
+        let request = ListSpecsRequest { all_groups: true, ..Default::default() };
         let catalogs = self.catalogs(caller, from, &request).await;
         let mut merged = Catalog::default();
         catalogs.iter().flat_map(|(_, catalog)| catalog).for_each(|catalog| merged.merge(catalog));

@@ -3,7 +3,7 @@
 use proto::{
     ConsumerGroup,
     admin::{AlterSpecResponse, Error, GroupSpec, ListSpecsRequest},
-    internal::spec::{Catalog, StoredGroup, differences, group_settings},
+    spec::{Catalog, StoredGroup, differences, group_settings},
 };
 
 use super::write::{Mode, Write};
@@ -61,10 +61,12 @@ impl Fanout {
         let writes: Vec<_> = writes.collect();
         self.write_all(caller, &writes, unreachable, mode).await?;
 
-        let mut response = AlterSpecResponse::default();
         let spec = new.spec();
-        response.created = known.is_none();
-        response.differences = differences(&group_settings(&old.spec()), &group_settings(&spec));
+        let mut response = AlterSpecResponse {
+            created: known.is_none(),
+            differences: differences(&group_settings(&old.spec()), &group_settings(&spec)),
+            ..Default::default()
+        };
         if old.spec().fifo() && !spec.fifo() {
             response.order_warning = format!(
                 "consumer group {name} stops being ordered, so it can get the messages of a message group in any order"

@@ -3,13 +3,11 @@
 use proto::{
     BrokerName,
     admin::{Deduplication, Error, KeyPlacement, Placement, TopicKeys, TopicSpec},
-    internal::{
-        placement::{
-            DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, EXACT_KEYS_LEVEL, LEVEL, MAX_QUEUES,
-            writable,
-        },
-        spec::StoredTopic,
+    placement::{
+        DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, EXACT_KEYS_LEVEL, LEVEL, MAX_QUEUES,
+        writable,
     },
+    spec::StoredTopic,
     v2::MessageType,
 };
 
@@ -76,12 +74,7 @@ impl RouteChange<'_> {
                 Err(too_old("the placement of this topic needs", LEVEL, older))
             }
             (None, None, _) | (None, _, Some(_)) => Ok(None),
-            (_, Some(_), None) => {
-                let mut keys = TopicKeys::default();
-                keys.placement = placement;
-                keys.deduplication = deduplication;
-                Ok(Some(keys))
-            }
+            (_, Some(_), None) => Ok(Some(TopicKeys { placement, deduplication })),
         }
     }
 

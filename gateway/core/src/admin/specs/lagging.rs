@@ -6,8 +6,8 @@ use proto::{
     BrokerName, Topic,
     acl::Actions,
     admin::{Error, Lagging, LimitedKind, Quota},
-    internal::spec::{Catalog, StoredGroup, StoredTopic},
     queues::is_internal,
+    spec::{Catalog, StoredGroup, StoredTopic},
     users::Permission,
 };
 
@@ -58,8 +58,7 @@ impl Fanout {
 }
 
 fn item(kind: LimitedKind, name: &str, broker_names: Vec<String>) -> Lagging {
-    let mut item = Lagging::default();
-    item.kind = kind.into();
+    let mut item = Lagging { kind: kind.into(), ..Default::default() };
     name.clone_into(&mut item.name);
     item.broker_names = broker_names;
     item

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use proto::{
     BrokerName, Topic,
     admin::{Error, Placement, TopicConfig, TopicHost, TopicOptions, error::Fate},
-    internal::spec::{Catalog, StoredTopic},
-    internal::trace,
     queues,
+    spec::{Catalog, StoredTopic},
+    trace,
     v2::{MessageType, Permission},
 };
 
@@ -35,7 +35,7 @@ pub(super) fn too_old(what: &str, level: u32, name: &BrokerName) -> Error {
     let message = format!(
         "nothing was changed anywhere: {what} feature level {level}; upgrade all replicas of {name}"
     );
-    Error { fate: Fate::NotDone.into(), message }
+    Error { fate: Fate::NotDone.into(), message, ..Default::default() }
 }
 
 impl Layout {

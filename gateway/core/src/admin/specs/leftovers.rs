@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::{BrokerName, admin::LimitedKind, clock::millis, internal::spec::Catalog};
+use proto::{BrokerName, admin::LimitedKind, clock::millis, spec::Catalog};
 
 /// The tombstones of one deletion lie at most this far apart in different broker groups.
 const MAX_DELETION_TIME: Duration = Duration::from_secs(10);
@@ -51,7 +51,7 @@ fn known_since(own: &Catalog, kind: LimitedKind, name: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use proto::internal::spec::StoredGroup;
+    use proto::spec::StoredGroup;
 
     use super::*;
 

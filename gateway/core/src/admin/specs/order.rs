@@ -9,11 +9,9 @@ use proto::{
         Error, ListQueueConfigsRequest, TopicHost, TopicKeys, TopicOptions, TopicSpec, error::Fate,
     },
     clock::wall_now,
-    internal::{
-        placement::{LEVEL, MAX_QUEUES},
-        spec::StoredTopic,
-    },
+    placement::{LEVEL, MAX_QUEUES},
     queues::{STALE_ROUTE, can_write, is_internal},
+    spec::StoredTopic,
     users::Permission,
     v2::{self, MessageType},
 };
@@ -62,13 +60,12 @@ pub(super) fn reassigned_hosts(
         let message = format!(
             "{topic} has just moved away from {to}, and classic producers may still know its queues there by other numbers; repeat the command in {seconds} s"
         );
-        return Err(Error { fate: Fate::NotDone.into(), message });
+        return Err(Error { fate: Fate::NotDone.into(), message, ..Default::default() });
     }
-    let host = |name: &str, queues: u32| {
-        let mut host = TopicHost::default();
-        host.broker_name = name.to_owned();
-        host.write_queues = Some(queues);
-        host
+    let host = |name: &str, queues: u32| TopicHost {
+        broker_name: name.to_owned(),
+        write_queues: Some(queues),
+        ..Default::default()
     };
     let queues = from.iter().map(|host| host.queues).sum();
     let mut target = host(to.as_str(), queues);
@@ -145,9 +142,10 @@ impl Fanout {
         let remaining = |host: &BrokerName| {
             change.new.info.placement.iter().any(|placed| placed.broker_name == host.as_str())
         };
-        let mut request = ListQueueConfigsRequest::default();
-        request.topic = change.new.name().to_owned();
-        request.with_subscriptions = true;
+        let request = ListQueueConfigsRequest {
+            topic: change.new.name().to_owned(),
+            with_subscriptions: true,
+        };
         // As this node, because a caller may change a topic without the right to list its consumers.
         let node = Caller::this_node(caller.deadline);
         let lists =

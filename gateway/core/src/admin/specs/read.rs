@@ -8,8 +8,8 @@ use proto::{
         ListQueueConfigsRequest, ListQuotasRequest, ListSpecsRequest, ListSpecsResponse,
         ListTopicsRequest, Placement, Quota, SpecListing,
     },
-    internal::spec::{CATCH_UP_LEVEL, Catalog, StoredGroup, StoredTopic},
     queues::is_internal,
+    spec::{CATCH_UP_LEVEL, Catalog, StoredGroup, StoredTopic},
 };
 
 use crate::{
@@ -40,10 +40,12 @@ impl Fanout {
         let mut merged = Catalog::default();
         catalogs.succeeded.iter().for_each(|catalog| merged.merge(catalog));
         merged.topics.values_mut().for_each(add_separate_hosts);
-        let mut response = ListSpecsResponse::default();
-        response.error = catalogs.error();
-        response.topics = merged.topics.values().map(StoredTopic::spec).collect();
-        response.groups = merged.groups.values().map(StoredGroup::spec).collect();
+        let mut response = ListSpecsResponse {
+            error: catalogs.error(),
+            topics: merged.topics.values().map(StoredTopic::spec).collect(),
+            groups: merged.groups.values().map(StoredGroup::spec).collect(),
+            ..Default::default()
+        };
 
         if request.with_lagging && response.error.is_none() {
             let catalogs: Vec<_> = groups.into_iter().zip(catalogs.succeeded).collect();

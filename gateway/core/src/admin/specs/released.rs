@@ -7,9 +7,8 @@ use proto::{
         Retention, RetryBackoff, SwitchGroup, TopicHost, TopicSpec, UpdateTopicRequest,
         UpdateTopicResponse,
     },
-    internal::lite::AllGroupAttributes,
-    internal::spec::{POP, PULL},
-    lite::{AttributeMap, TopicAttributes},
+    lite::{AllGroupAttributes, AttributeMap, TopicAttributes},
+    spec::{POP, PULL},
 };
 
 use super::write::Mode;
@@ -33,9 +32,11 @@ impl Fanout {
         if names.is_empty() {
             names = self.groups(caller).await?.iter().map(ToString::to_string).collect();
         }
-        let mut host = TopicHost::default();
-        host.write_queues = Some(config.queues);
-        host.permission = Some(config.permission);
+        let host = TopicHost {
+            write_queues: Some(config.queues),
+            permission: Some(config.permission),
+            ..Default::default()
+        };
         let mut change = topic(config.topic);
         change.accepts = config.accepts;
         change.hosts = on_each(names, &host);
@@ -49,11 +50,13 @@ impl Fanout {
         caller: &Caller,
         request: UpdateTopicRequest,
     ) -> Result<UpdateTopicResponse, Error> {
-        let mut host = TopicHost::default();
-        host.read_queues = request.read_queues;
-        host.write_queues = request.write_queues;
-        host.permission = request.permission;
-        host.options = request.options;
+        let host = TopicHost {
+            read_queues: request.read_queues,
+            write_queues: request.write_queues,
+            permission: request.permission,
+            options: request.options,
+            ..Default::default()
+        };
         let mut change = topic(request.topic.clone());
         change.accepts = request.accepts;
         change.hosts = match request.broker_names {
@@ -125,9 +128,8 @@ impl Fanout {
         request: PutGroupRequest,
     ) -> Result<PutGroupResponse, Error> {
         let config = request.config.unwrap_or_default();
-        let mut backoff = RetryBackoff::default();
-        backoff.steps_ms = config.backoff_ms;
-        backoff.exponential = config.exponential_backoff;
+        let backoff =
+            RetryBackoff { steps_ms: config.backoff_ms, exponential: config.exponential_backoff };
         let mut change = group(config.group);
         change.fifo = Some(config.fifo);
         change.max_attempts = Some(config.max_attempts);
@@ -165,15 +167,11 @@ impl Fanout {
 }
 
 fn topic(name: String) -> TopicSpec {
-    let mut change = TopicSpec::default();
-    change.topic = name;
-    change
+    TopicSpec { topic: name, ..Default::default() }
 }
 
 fn group(name: String) -> GroupSpec {
-    let mut change = GroupSpec::default();
-    change.group = name;
-    change
+    GroupSpec { group: name, ..Default::default() }
 }
 
 fn on_each(names: Vec<String>, host: &TopicHost) -> Vec<TopicHost> {

@@ -8,12 +8,9 @@ use proto::{
         AlterSpecResponse, Attributes, Error, LimitedKind, ListSpecsRequest, SpecParts, TopicHost,
         TopicSpec,
     },
-    internal::placement,
-    internal::spec::{
-        StoredTopic, changed_attributes, differences, topic_settings, validate_topic,
-    },
     lite::TopicAttributes,
-    queues,
+    placement, queues,
+    spec::{StoredTopic, changed_attributes, differences, topic_settings, validate_topic},
 };
 
 use super::{
@@ -216,8 +213,7 @@ impl Fanout {
         route: Option<&TopicRoute>,
         names: &[BrokerName],
     ) -> Result<Layout, Error> {
-        let mut request = ListSpecsRequest::default();
-        request.topic = topic.to_string();
+        let request = ListSpecsRequest { topic: topic.to_string(), ..Default::default() };
         let catalogs = Responses::of(self.catalogs(caller, names, &request).await, |_| None);
         catalogs.error().map_or(Ok(()), Err)?;
         Ok(Layout::new(topic, route, names.iter().cloned().zip(catalogs.succeeded).collect()))
@@ -286,8 +282,10 @@ fn change_other_parts(
 }
 
 fn all_other_parts(topic: &StoredTopic) -> SpecParts {
-    let mut parts = SpecParts::default();
-    parts.retention = Some(topic.retention()).filter(|retention| retention.version > 0);
+    let mut parts = SpecParts {
+        retention: Some(topic.retention()).filter(|retention| retention.version > 0),
+        ..Default::default()
+    };
     parts.attributes.clone_from(&topic.attributes);
     parts
 }
@@ -296,10 +294,11 @@ fn response(old: &StoredTopic, mut new: StoredTopic, created: bool) -> AlterSpec
     let spec = new.spec();
     let largest = new.info.placement.iter().map(|place| place.queues).max();
     new.info.config.get_or_insert_default().queues = largest.unwrap_or(0);
-    let mut response = AlterSpecResponse::default();
-    response.created = created;
-    response.differences = differences(&topic_settings(&old.spec()), &topic_settings(&spec));
-    response.topic = Some(spec);
-    response.topic_info = Some(new.info);
-    response
+    AlterSpecResponse {
+        created,
+        differences: differences(&topic_settings(&old.spec()), &topic_settings(&spec)),
+        topic: Some(spec),
+        topic_info: Some(new.info),
+        ..Default::default()
+    }
 }

@@ -3,7 +3,7 @@
 use futures::{FutureExt, future::BoxFuture};
 use proto::{
     admin::{AlterSpecResponse, Error, TopicHost, TopicOptions, TopicSpec, error::Fate},
-    internal::trace,
+    trace,
 };
 
 use super::write::Mode;
@@ -41,7 +41,7 @@ impl Fanout {
                     trace::TOPIC,
                     error.message
                 );
-                Error { fate: Fate::Unknown.into(), message }
+                Error { fate: Fate::Unknown.into(), message, ..Default::default() }
             })?;
             Ok(changed)
         }

@@ -7,8 +7,8 @@ use proto::{
         AlterSpecRequest, ChangeRequest, Error, PutAttributesRequest, PutGroupOptionsRequest,
         PutGroupRequest, SpecParts, UpdateTopicRequest, change_request::Change, error::Fate,
     },
-    internal::spec::LEVEL,
     queues,
+    spec::LEVEL,
 };
 
 use crate::{
@@ -84,7 +84,7 @@ impl Fanout {
         let Some(error) = checks.error() else { return Ok(()) };
         let fate = if error.fate() == Fate::Rejected { Fate::Rejected } else { Fate::NotDone };
         let message = format!("nothing was changed anywhere: {}", error.message);
-        Err(Error { fate: fate.into(), message })
+        Err(Error { fate: fate.into(), message, ..Default::default() })
     }
 
     pub(super) async fn write(
@@ -120,8 +120,7 @@ impl Fanout {
             self.write_route(caller, write, route, create_only).await?;
         }
         if options.is_some() {
-            let mut request = PutGroupOptionsRequest::default();
-            request.options = options;
+            let request = PutGroupOptionsRequest { options };
             put!(PutGroupOptions, request);
         }
         if attributes.is_some() {
@@ -157,8 +156,5 @@ impl Fanout {
 }
 
 fn request(write: &Write, create_only: bool) -> AlterSpecRequest {
-    let mut request = AlterSpecRequest::default();
-    request.parts = Some(write.parts.clone());
-    request.create_only = create_only;
-    request
+    AlterSpecRequest { parts: Some(write.parts.clone()), create_only, ..Default::default() }
 }

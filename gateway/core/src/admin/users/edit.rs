@@ -2,7 +2,7 @@
 
 use proto::{
     acl::{self, InvalidAcl, Pattern},
-    internal::Cause,
+    legacy::refusal::Cause,
     users::{Account, Policy, change_user_request::Change},
 };
 

@@ -133,7 +133,7 @@ impl Fanout {
             return found.error(Fate::Unknown).map_or(Ok(unchanged), Err);
         }
         let message = format!("user {name} was changed concurrently {ATTEMPTS} times; try again");
-        Err(Error { fate: Fate::Unknown.into(), message })
+        Err(Error { fate: Fate::Unknown.into(), message, ..Default::default() })
     }
 }
 
@@ -149,7 +149,11 @@ impl ClusterUsers {
             "not every broker group was reached; those that were pass their users on when it is back: {}",
             self.failures.join("; ")
         );
-        (!self.failures.is_empty()).then_some(Error { fate: fate.into(), message })
+        (!self.failures.is_empty()).then_some(Error {
+            fate: fate.into(),
+            message,
+            ..Default::default()
+        })
     }
 }
 

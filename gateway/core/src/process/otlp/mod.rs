@@ -17,8 +17,8 @@ use opentelemetry_proto::tonic::{
     resource::v1::Resource,
 };
 use prost::Message as _;
+use proto::ErrorChain;
 use proto::clock::wall_now;
-use proto::internal::ErrorChain;
 use tracing::{info, warn};
 
 use self::convert::attribute;

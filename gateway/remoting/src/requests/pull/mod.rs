@@ -68,7 +68,6 @@ use proto::{
     BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset,
     acl::Actions,
     classic::{self, request::Operation},
-    hop::CARRIED_COMMIT,
     limits,
     remoting::{self, Header},
     users::Permission,
@@ -243,7 +242,7 @@ fn start_commit(call: &Call, broker: &BrokerName, pull: &ClassicPull, commit: Co
     }
     let group = key.group.to_string();
     let queue = wire(&key.queue);
-    let rewind = CARRIED_COMMIT;
+    let rewind = classic::commit::Rewind::Carried.into();
     let commit = Operation::Commit(classic::Commit { group, queue, offset, rewind });
     let server = Arc::clone(&call.server);
     let reader = pull.reader;

@@ -44,11 +44,12 @@ mod rounds;
 
 use std::{
     collections::{HashMap, VecDeque, hash_map::Entry},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
 };
 
 use gateway_core::auth::Access;
-use proto::{BrokerName, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::BrokerName;
 
 use self::lane_state::{LaneState, Next};
 use super::{
@@ -157,7 +158,7 @@ impl Lanes {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unpoisoned()
+        self.state.lock()
     }
 
     /// Schedules a lane's retry or its next batch if it may, or removes the lane if it is idle.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use gateway_core::Local;
-use proto::{BrokerName, internal::linger::MIN_SENDS};
+use proto::{BrokerName, linger::MIN_SENDS};
 use tokio::time::timeout;
 
 use super::{LARGE_ROUND_BYTES, Lanes, Schedule, State};

@@ -2,12 +2,10 @@
 //! with raw calls.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use proto::{
-    internal::Unpoisoned,
-    v2::{self, Code, MessageType},
-};
+use parking_lot::Mutex;
+use proto::v2::{self, Code, MessageType};
 use tests::eventually;
 use tests::library::{Ending, Outgoing, Producer, Verdict};
 
@@ -57,7 +55,7 @@ async fn assert_received(env: &TestEnv<'_>, topic: &str, count: usize) {
     let counted = Arc::clone(&intact);
     let identify = Arc::new(move |message: &v2::Message| {
         assert!(message.body.len() == LIMIT && message.body.iter().all(|byte| *byte == b'x'));
-        *counted.lock().unpoisoned() += 1;
+        *counted.lock() += 1;
         None
     });
     let group = env.scoped("large");
@@ -66,7 +64,7 @@ async fn assert_received(env: &TestEnv<'_>, topic: &str, count: usize) {
         let poll = std::time::Duration::from_secs(5);
         let found = consumer.receive(1, INVISIBLE, poll).await.map_err(|e| e.to_string())?;
         consumer.ack(&found).await.map_err(|e| e.to_string())?;
-        let intact = *intact.lock().unpoisoned();
+        let intact = *intact.lock();
         if intact == count { Ok(()) } else { Err(format!("{intact} of {count}")) }
     })
     .await;

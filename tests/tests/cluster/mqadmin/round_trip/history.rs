@@ -89,11 +89,12 @@ pub(super) async fn create_topic(cluster: &Cluster, name: &str) {
         MessageType::Transaction,
         MessageType::Priority,
     ];
-    let mut spec = TopicSpec::default();
-    spec.topic = name.to_owned();
-    spec.accepts = types.map(i32::from).to_vec();
-    let mut request = AlterSpecRequest::default();
-    request.topic = Some(spec);
+    let spec = TopicSpec {
+        topic: name.to_owned(),
+        accepts: types.map(i32::from).to_vec(),
+        ..Default::default()
+    };
+    let request = AlterSpecRequest { topic: Some(spec), ..Default::default() };
 
     let response = cluster.nodes[0].rpc().admin().alter_spec(request).await;
     assert_eq!(response.expect("a response").into_inner().error, None);
@@ -331,9 +332,11 @@ impl<'a> History<'a> {
     async fn purge(&self) {
         let entries = browse(self.cluster, self.topic).await;
         let middle = entries[entries.len() / 2].stored.as_ref().expect("a place");
-        let mut request = PurgeMessagesRequest::default();
-        request.topic = self.topic.to_owned();
-        request.before_ms = middle.stored_ms;
+        let request = PurgeMessagesRequest {
+            topic: self.topic.to_owned(),
+            before_ms: middle.stored_ms,
+            ..Default::default()
+        };
 
         let response = self.rpc.admin().purge_messages(request).await;
         assert_eq!(response.expect("a response").into_inner().error, None);

@@ -27,8 +27,7 @@ const LAST: &str = "last";
 
 /// All queue entries of a topic.
 async fn browse(cluster: &Cluster, topic: &str) -> Vec<BrowsedMessage> {
-    let mut request = BrowseMessagesRequest::default();
-    request.topic = topic.to_owned();
+    let mut request = BrowseMessagesRequest { topic: topic.to_owned(), ..Default::default() };
 
     let mut entries = Vec::new();
     loop {
@@ -50,12 +49,13 @@ async fn resend_any(cluster: &Cluster, random: &mut StdRng, topic: &str, group: 
     let entry = entries.swap_remove(random.random_range(0..entries.len()));
     let stored = entry.stored.expect("a place");
 
-    let mut request = ResendMessageRequest::default();
-    request.topic = topic.to_owned();
-    request.group = group.to_owned();
-    request.broker_name = stored.broker_name;
-    request.queue_id = stored.queue_id;
-    request.offset = stored.offset;
+    let request = ResendMessageRequest {
+        topic: topic.to_owned(),
+        group: group.to_owned(),
+        broker_name: stored.broker_name,
+        queue_id: stored.queue_id,
+        offset: stored.offset,
+    };
 
     let response = cluster.nodes[0].rpc().admin().resend_message(request).await;
     assert_eq!(response.expect("a response").into_inner().error, None);

@@ -7,10 +7,11 @@ mod sending;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use proto::{internal::Unpoisoned, v2::MessageType};
+use parking_lot::Mutex;
+use proto::v2::MessageType;
 use raftmq_client::{
     ClientConfig, ConsumeResult, Message, MessageView, Producer, ProducerBuilder, PushConsumer,
     PushConsumerBuilder,
@@ -114,14 +115,14 @@ struct Received(Arc<Mutex<Vec<MessageView>>>);
 
 impl Received {
     fn add(&self, message: MessageView) {
-        let mut all = self.0.lock().unpoisoned();
+        let mut all = self.0.lock();
         if all.iter().all(|known| known.message_id() != message.message_id()) {
             all.push(message);
         }
     }
 
     fn messages(&self) -> Vec<MessageView> {
-        self.0.lock().unpoisoned().clone()
+        self.0.lock().clone()
     }
 
     fn texts(&self) -> BTreeSet<String> {

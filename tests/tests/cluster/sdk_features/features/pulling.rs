@@ -1,10 +1,10 @@
 //! Pulls by offset, and start positions.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::time::{Duration, UNIX_EPOCH};
 
-use proto::{clock, internal::Unpoisoned};
+use parking_lot::Mutex;
+use proto::clock;
 use raftmq_client::{FileOffsets, MessageView, PullConsumer, SimpleConsumer, StartFrom};
 
 use super::{INVISIBLE, TestEnv, send, text, texts, wait};
@@ -15,12 +15,12 @@ async fn poll(consumer: &PullConsumer, count: usize) -> Vec<MessageView> {
     let all = Mutex::new(Vec::new());
     wait("everything is read", async || {
         let got = consumer.poll(POLL).await.map_err(|error| error.to_string())?;
-        let mut all = all.lock().unpoisoned();
+        let mut all = all.lock();
         all.extend(got);
         if all.len() >= count { Ok(()) } else { Err(format!("{} of {count}", all.len())) }
     })
     .await;
-    all.into_inner().unpoisoned()
+    all.into_inner()
 }
 
 fn bodies(messages: &[MessageView]) -> BTreeSet<String> {
@@ -100,12 +100,12 @@ pub(super) async fn group_starts_at_a_timestamp(env: &TestEnv<'_>) {
     let all = Mutex::new(BTreeSet::new());
     wait("the later messages are received", async || {
         let got = consumer.receive(32, INVISIBLE).await.map_err(|error| error.to_string())?;
-        let mut all = all.lock().unpoisoned();
+        let mut all = all.lock();
         all.extend(got.iter().map(text));
         if got.is_empty() && all.len() >= 2 { Ok(()) } else { Err(format!("{all:?}")) }
     })
     .await;
-    assert_eq!(all.into_inner().unpoisoned(), texts(&["late 0", "late 1"]));
+    assert_eq!(all.into_inner(), texts(&["late 0", "late 1"]));
     consumer.close().await;
     producer.close().await;
 }

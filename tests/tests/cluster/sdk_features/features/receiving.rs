@@ -1,12 +1,12 @@
 //! The features of push and simple consumers.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::StreamExt;
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use raftmq_client::{
     ConsumeResult, FilterExpression, Idempotent, MemoryDedupStore, Message, MessageView,
     SimpleConsumer,
@@ -29,12 +29,12 @@ async fn receive(consumer: &SimpleConsumer, count: usize) -> Vec<MessageView> {
     let all = Mutex::new(Vec::new());
     wait("everything is received", async || {
         let got = consumer.receive(32, INVISIBLE).await.map_err(|error| error.to_string())?;
-        let mut all = all.lock().unpoisoned();
+        let mut all = all.lock();
         all.extend(got);
         if all.len() >= count { Ok(()) } else { Err(format!("{} of {count}", all.len())) }
     })
     .await;
-    all.into_inner().unpoisoned()
+    all.into_inner()
 }
 
 /// The new leader accepts acks and invisible duration changes for its predecessor's deliveries.
@@ -142,13 +142,13 @@ pub(super) async fn at_most_once_never_redelivers(env: &TestEnv<'_>) {
     let calls: Arc<Mutex<Vec<String>>> = Arc::default();
     let call = Arc::clone(&calls);
     let consumer = env.push(topic).at_most_once(true).listen(move |message| {
-        call.lock().unpoisoned().push(text(&message));
+        call.lock().push(text(&message));
         async { ConsumeResult::Failure }
     });
     let consumer = consumer.await.expect("it starts");
     let called = async |count: usize| {
         wait("the listener is called", async || {
-            let calls = calls.lock().unpoisoned().clone();
+            let calls = calls.lock().clone();
             if calls.len() >= count { Ok(()) } else { Err(calls) }
         })
         .await;
@@ -159,7 +159,7 @@ pub(super) async fn at_most_once_never_redelivers(env: &TestEnv<'_>) {
     send(&producer, topic, "after").await;
     called(2).await;
     throughout("failed messages are not redelivered", OBSERVATION, async || {
-        let calls = calls.lock().unpoisoned().clone();
+        let calls = calls.lock().clone();
         if calls == ["before", "after"] { Ok(()) } else { Err(format!("{calls:?}")) }
     })
     .await;

@@ -1,9 +1,9 @@
 //! The producer's features.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use proto::internal::Unpoisoned;
+use parking_lot::Mutex;
 use raftmq_client::{
     ClientConfig, Discovery, Error, Message, Outcome, Producer, Propagation, QueueSelector,
 };
@@ -74,7 +74,7 @@ pub(super) async fn callbacks_get_send_results(env: &TestEnv<'_>) {
             let message = Message::new(topic, format!("{when} {n}"));
             let callback = move |result: Result<_, _>| {
                 result.expect("stored after retries");
-                *stored.lock().unpoisoned() += 1;
+                *stored.lock() += 1;
             };
             producer.submit_with(message, callback).await.expect("submitted");
         }
@@ -84,7 +84,7 @@ pub(super) async fn callbacks_get_send_results(env: &TestEnv<'_>) {
     env.half_way().await;
     submit("after").await;
     producer.flush().await;
-    assert_eq!(*stored.lock().unpoisoned(), 2 * EACH);
+    assert_eq!(*stored.lock(), 2 * EACH);
     assert_eq!(env.drain("reader-of-callbacks", topic, 2 * EACH + 2).await.len(), 2 * EACH + 2);
     producer.close().await;
 }
@@ -152,8 +152,7 @@ pub(super) async fn trace_context_is_propagated(env: &TestEnv<'_>) {
     let producer = producer.build().await.expect("it starts");
     let continued: Arc<Mutex<Vec<String>>> = Arc::default();
     let add = Arc::clone(&continued);
-    let receiving =
-        Propagation::new(|| None, move |_, trace| add.lock().unpoisoned().push(trace.to_owned()));
+    let receiving = Propagation::new(|| None, move |_, trace| add.lock().push(trace.to_owned()));
     let got = Received::default();
     let consumer = got.listen(env.push(topic).propagation(receiving)).await;
     send(&producer, topic, "before").await;
@@ -161,7 +160,7 @@ pub(super) async fn trace_context_is_propagated(env: &TestEnv<'_>) {
     send(&producer, topic, "after").await;
     got.has(2).await;
     assert!(consumer.close().await);
-    let continued = continued.lock().unpoisoned().clone();
+    let continued = continued.lock().clone();
     assert!(continued.len() >= 2 && continued.iter().all(|trace| trace == TRACE), "{continued:?}");
     producer.close().await;
 }

@@ -1,7 +1,7 @@
 //! Converts the parts that a broker group is to store into its command.
 
 use proto::admin::{AlterSpecRequest, AlterSpecResponse, SpecParts};
-use proto::internal::lite::AllGroupAttributes;
+use proto::lite::AllGroupAttributes;
 use proto::lite::TopicAttributes;
 
 use crate::api::admin::{groups, local::deadline, queues, topics::spec_of};

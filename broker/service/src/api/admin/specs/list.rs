@@ -1,7 +1,7 @@
 //! Lists the stored parts of specifications.
 
 use proto::admin::{ListSpecsRequest, ListSpecsResponse, SpecListing};
-use proto::internal::spec::StoredGroup;
+use proto::spec::StoredGroup;
 use proto::{BrokerName, ConsumerGroup, Topic, queues::is_internal};
 
 use crate::api::admin::{changes, groups, lite, local::deadline, queues, topics};
@@ -13,9 +13,7 @@ pub(in crate::api::admin) async fn respond(
     broker: &Broker,
     request: ListSpecsRequest,
 ) -> Result<ListSpecsResponse, Error> {
-    let mut response = ListSpecsResponse::default();
-    response.listing = Some(list(broker, &request).await?);
-    Ok(response)
+    Ok(ListSpecsResponse { listing: Some(list(broker, &request).await?), ..Default::default() })
 }
 
 /// Linearizable. The parts of each specification are from one state.
@@ -27,8 +25,7 @@ pub async fn list(broker: &Broker, request: &ListSpecsRequest) -> Result<SpecLis
 
     // The stamps come first, so that they never cover a change that the listing lacks.
     let view = broker.view();
-    let mut listing = SpecListing::default();
-    listing.feature_level = view.level();
+    let mut listing = SpecListing { feature_level: view.level(), ..Default::default() };
     if topic.is_none() && group.is_none() {
         listing.groups_stamp = Some(view.groups_stamp());
     }

@@ -3,10 +3,11 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Instant;
 
-use proto::{internal::Unpoisoned, limits::ACK_ENTRIES};
+use parking_lot::{Mutex, MutexGuard};
+use proto::limits::ACK_ENTRIES;
 use raft::Group;
 use tokio::{sync::oneshot, time::timeout_at};
 
@@ -70,7 +71,7 @@ impl DeliveryOps {
 
 impl AckMerger {
     fn lock(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Vec<PendingAck>>> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     async fn run(

@@ -1,15 +1,13 @@
 //! Releases the messages of receive responses that did not reach their clients.
 
 use std::collections::HashSet;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::MutexGuard;
+use proto::hop::CallId;
 use proto::session::Answer;
 use proto::{ClientId, Timestamp};
-use proto::{
-    hop::{CallId, DELIVERY_REPORT},
-    internal::Unpoisoned,
-};
 use tokio::task::JoinHandle;
 use tracing::debug;
 
@@ -30,7 +28,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl DeliveryOps {
     fn unconfirmed(&self) -> MutexGuard<'_, UnconfirmedDeliveries> {
-        self.unconfirmed.lock().unpoisoned()
+        self.unconfirmed.lock()
     }
 
     /// Number of unconfirmed responses. At the limit no more messages are delivered.
@@ -68,15 +66,15 @@ impl DeliveryOps {
     }
 
     pub(crate) fn last_attempts(&self) -> MutexGuard<'_, LastAttempts> {
-        self.last_attempts.lock().unpoisoned()
+        self.last_attempts.lock()
     }
 
     /// Handles an access point's report of the outcomes of responses.
     pub(crate) fn confirm_responses(self: &Arc<Self>, access_point: u64, answers: &[Answer]) {
         let now = Instant::now();
         for answer in answers {
-            if answer.call & DELIVERY_REPORT != 0 {
-                self.receipts().report(answer.call & !DELIVERY_REPORT);
+            if let Some(id) = answer.reported_delivery() {
+                self.receipts().report(id);
                 continue;
             }
             let passed = usize::try_from(answer.passed).unwrap_or(usize::MAX);
@@ -206,11 +204,11 @@ impl DeliveryOps {
     }
 
     pub(crate) fn receipts(&self) -> MutexGuard<'_, Receipts> {
-        self.receipts.lock().unpoisoned()
+        self.receipts.lock()
     }
 
     fn confirmation_cutoffs(&self) -> MutexGuard<'_, ConfirmationCutoffs> {
-        self.confirmation_cutoffs.lock().unpoisoned()
+        self.confirmation_cutoffs.lock()
     }
 }
 

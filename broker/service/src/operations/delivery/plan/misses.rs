@@ -1,8 +1,6 @@
 //! The offloaded messages that a plan had to leave out.
 
-use std::sync::{Mutex, MutexGuard};
-
-use proto::internal::Unpoisoned;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::machine::queues::EntryKey;
 
@@ -29,11 +27,11 @@ pub(crate) struct Missed {
 
 impl Misses {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Missed> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     pub(crate) fn clear(&mut self) {
-        let missed = self.0.get_mut().unpoisoned();
+        let missed = self.0.get_mut();
         missed.keys.clear();
         missed.failing.clear();
         missed.is_partial = false;

@@ -7,10 +7,10 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use proto::{ConsumerGroup, Timestamp, Topic, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{ConsumerGroup, Timestamp, Topic};
 
 use crate::machine::{DueDelivery, DuePosition, State};
 use crate::operations::clients::Names;
@@ -71,7 +71,7 @@ struct Sweep {
 
 impl Sweeps {
     fn lock(&self) -> MutexGuard<'_, HashMap<SubscriptionKey, Sweep>> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     pub(crate) fn retain(&self, names: &Names) {

@@ -5,11 +5,11 @@
 //! that others could process.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use proto::v2::MessageType;
-use proto::{ClientId, ConsumerGroup, Topic, internal::Unpoisoned, limits::RECEIVE_BATCH};
+use proto::{ClientId, ConsumerGroup, Topic, limits::RECEIVE_BATCH};
 
 use super::receive::{Delivery, PendingPop};
 use crate::machine::Handle;
@@ -40,7 +40,7 @@ impl Paces {
     fn lock(
         &self,
     ) -> MutexGuard<'_, HashMap<(ClientId, ConsumerGroup, Topic), VecDeque<Response>>> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     fn add(&self, poll: &ReceiveRequest, response: Response) {

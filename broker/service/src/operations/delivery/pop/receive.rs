@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use gateway_core::capacity::Lease;
+use proto::ErrorChain;
 use proto::clock::millis;
-use proto::internal::ErrorChain;
 use proto::v2::{MessageType, Permission};
 use proto::{Filter, QueueId, TagFilter};
 

@@ -8,9 +8,10 @@
 //! Invariant: offsets stay reserved as long as their [`Reservation`] lives.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use proto::{QueueId, QueueOffset, internal::Unpoisoned};
+use parking_lot::{Mutex, MutexGuard};
+use proto::{QueueId, QueueOffset};
 
 use crate::operations::clients::Names;
 use crate::operations::delivery::plan::suspects::Course;
@@ -65,7 +66,7 @@ pub struct Reservation {
 impl Reservations {
     /// Returns the reservations of a subscription.
     pub fn at(&self, subscription: &SubscriptionKey) -> Arc<ReservationTable> {
-        let mut reservations = self.reservations.lock().unpoisoned();
+        let mut reservations = self.reservations.lock();
         if let Some(table) = reservations.get(subscription) {
             return Arc::clone(table);
         }
@@ -76,21 +77,21 @@ impl Reservations {
 
     /// Drops the tables of other topics and consumer groups, unless a call is using them.
     pub(crate) fn retain(&self, names: &Names) {
-        self.reservations.lock().unpoisoned().retain(|subscription, table| {
+        self.reservations.lock().retain(|subscription, table| {
             Arc::strong_count(table) > 1 || names.has_both(&subscription.group, &subscription.topic)
         });
     }
 
     /// Clears everything on loss of leadership. Live reservations keep their own state.
     pub fn clear(&self) {
-        self.reservations.lock().unpoisoned().clear();
+        self.reservations.lock().clear();
     }
 }
 
 impl ReservationTable {
     /// Locks the reservations. Planning and reserving must happen under the same lock.
     pub fn lock(&self) -> MutexGuard<'_, ReservedOffsets> {
-        self.reserved.lock().unpoisoned()
+        self.reserved.lock()
     }
 
     /// Reserves the offsets that were planned while `reserved`, the guard of `self`, was held.
@@ -202,7 +203,7 @@ mod tests {
         let all = Reservations::default();
         let tables_left = || {
             all.retain(&Names::default());
-            all.reservations.lock().unpoisoned().len()
+            all.reservations.lock().len()
         };
         let in_use = all.at(&subscription);
         assert_eq!(tables_left(), 1);

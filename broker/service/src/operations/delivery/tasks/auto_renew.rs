@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{ClientId, Timestamp, clock::millis, limits::AUTO_RENEW_INVISIBLE};
 use tracing::debug;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
+use proto::ErrorChain;
 use proto::Timestamp;
-use proto::internal::ErrorChain;
 use tracing::debug;
 
 use crate::machine::base::level;

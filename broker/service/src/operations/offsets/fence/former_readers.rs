@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use proto::internal::ErrorChain;
+use proto::ErrorChain;
 use proto::{ConsumerGroup, QueueOffset, Topic, tag_hash};
 
 use crate::machine::base::level;

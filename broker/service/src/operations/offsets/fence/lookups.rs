@@ -3,11 +3,11 @@
 //! forgotten is judged without it.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
+use proto::hop_rpc::Reader;
 use proto::{Queue, QueueId, QueueOffset, tag_hash};
-use proto::{hop_rpc::Reader, internal::Unpoisoned};
 
 use super::Claim;
 use super::evidence::Evidence;
@@ -46,7 +46,7 @@ struct Generations {
 
 impl Lookups {
     fn lock(&self) -> MutexGuard<'_, Generations> {
-        self.0.lock().unpoisoned()
+        self.0.lock()
     }
 
     fn add(&self, key: Key) {

@@ -21,11 +21,11 @@ mod lookups;
 mod unrecorded;
 mod verdict;
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
+use parking_lot::{Mutex, MutexGuard};
+use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Topic};
-use proto::{hop_rpc::Reader, internal::Unpoisoned};
 
 use super::OffsetOps;
 use crate::machine::offsets::admissions::Admissions;
@@ -53,7 +53,7 @@ pub(super) struct Fence {
 
 impl Fence {
     fn unrecorded(&self) -> MutexGuard<'_, Admissions> {
-        self.unrecorded.lock().unpoisoned()
+        self.unrecorded.lock()
     }
 }
 

@@ -627,9 +627,8 @@ impl Generator<'_> {
                 return Command::RecordTraffic(RecordTraffic { id: large, counts }).encode();
             }
             13 => {
-                let mut options = GroupOptions::default();
-                options.deleted = self.one_in(2);
-                options.version = version;
+                let mut options =
+                    GroupOptions { deleted: self.one_in(2), version, ..Default::default() };
                 let options = options.encode_to_vec().into();
                 return Command::PutGroupOptions(PutGroupOptions { group, options }).encode();
             }

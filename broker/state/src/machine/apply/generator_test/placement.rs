@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use proto::admin::{KeyPlacement, TopicKeys};
-use proto::internal::placement::Digests;
+use proto::placement::Digests;
 use proto::{QueueId, Timestamp, Topic};
 
 use super::Generator;
@@ -22,11 +22,13 @@ impl Generator<'_> {
         let hosts = writable_hosts(config);
         let known =
             self.state.catalog.placement_history(topic).and_then(|history| history.placement());
-        let mut keys = TopicKeys::default();
-        keys.placement = Some(match known {
-            Some(placement) => placement.changed(hosts, config.version)?,
-            None => KeyPlacement::initial(hosts)?,
-        });
+        let mut keys = TopicKeys {
+            placement: Some(match known {
+                Some(placement) => placement.changed(hosts, config.version)?,
+                None => KeyPlacement::initial(hosts)?,
+            }),
+            ..Default::default()
+        };
         if !self.one_in(4) {
             let settings = keys.deduplication.get_or_insert_default();
             settings.key = self.one_of(["id", "id", "keys"]).to_owned();

@@ -32,8 +32,7 @@ impl Generator<'_> {
             dropped_before(&*self.state.store(), self.state.log_time(), 1, |_| true).unwrap().pop();
         match (self.below(19), dropped) {
             (16, _) => {
-                let mut range = OffsetRange::default();
-                range.last_offset = self.u64(1);
+                let range = OffsetRange { last_offset: self.u64(1), ..Default::default() };
                 let id = ObjectId { topic, number: self.u64(objects.first) };
                 return Command::SkipBlocks(SkipBlocks {
                     id,

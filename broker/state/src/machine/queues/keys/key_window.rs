@@ -17,7 +17,7 @@
 use std::ops::{ControlFlow, Range};
 
 use bytes::{Buf, BufMut, Bytes};
-use proto::internal::placement::Digests;
+use proto::placement::Digests;
 use proto::{QueueId, QueueOffset, Timestamp};
 
 use super::send_key::{SendKey, alias_keys, decode_digests, decode_message_id, encode_digests};

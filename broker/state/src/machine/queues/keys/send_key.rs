@@ -6,7 +6,7 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes};
-use proto::internal::placement::Digests;
+use proto::placement::Digests;
 
 use crate::machine::base::{codec::count_u8, level};
 

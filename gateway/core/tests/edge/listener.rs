@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::mocks::{access_point, client, code, config, from_client};
-use gateway::{Gateway, NoLocal, SharedDirectory, TlsConfig, listener};
+use gateway_core::{Gateway, NoLocal, SharedDirectory, TlsConfig, listener};
 use hyper_util::rt::TokioIo;
 use proto::v2::{HeartbeatRequest, messaging_service_client::MessagingServiceClient};
 use raftmq_client::Tls;
@@ -67,7 +67,7 @@ async fn a_certificate_from_files_is_shown_to_clients_that_verify() {
     let address = port.local_addr().expect("bound").to_string();
     let gateway = Gateway::start(config(), NoLocal, SharedDirectory::default());
     tokio::spawn(
-        gateway::server::builder()
+        gateway_core::server::builder()
             .add_service(gateway.service())
             .serve_with_incoming(listener::incoming(vec![port], tls)),
     );
@@ -102,7 +102,7 @@ async fn connections_over_the_bound_are_closed_at_once() {
     let tls = TlsConfig::self_signed(&["localhost".into()]).expect("a certificate");
     let gateway = Gateway::start(config(), NoLocal, SharedDirectory::default());
     tokio::spawn(
-        gateway::server::builder()
+        gateway_core::server::builder()
             .add_service(gateway.service())
             .serve_with_incoming(listener::incoming_with_limit(vec![port], tls, 1)),
     );

@@ -7,7 +7,7 @@ use crate::mocks::{
     from_client, group, publish, resource, settings_command, start_broker,
 };
 use futures::StreamExt;
-use gateway::SharedDirectory;
+use gateway_core::SharedDirectory;
 use proto::{
     session::{Down, GroupSettings, ToClient, down, up},
     v2::{

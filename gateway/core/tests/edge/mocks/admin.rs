@@ -1,11 +1,12 @@
 //! A fake admin service for scripted broker groups.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use gateway::{
+use gateway_core::{
     AdminFanout, AdminSwitch, Gateway, LogLevel, Protected, SharedDirectory, TlsConfig, listener,
     server::Services,
 };
+use parking_lot::Mutex;
 use proto::{
     admin::{
         ChangeRequest, ChangeResponse, ClusterStatusRequest, ClusterStatusResponse,
@@ -22,7 +23,6 @@ use proto::{
         ResolveTransactionResponse, TimerStretch, TrackMessageRequest, TrackMessageResponse,
         Transaction, admin_server::Admin, change_request::Change, error::Fate,
     },
-    internal::Unpoisoned,
     mock::RpcResult,
     session::sessions_server::SessionsServer,
 };
@@ -53,8 +53,8 @@ pub(crate) struct Recorded {
 }
 
 impl FakeAdmin {
-    pub(crate) fn recorded(&self) -> std::sync::MutexGuard<'_, Recorded> {
-        self.recorded.lock().unpoisoned()
+    pub(crate) fn recorded(&self) -> parking_lot::MutexGuard<'_, Recorded> {
+        self.recorded.lock()
     }
 
     /// The first call for the name `unsure` has an unknown outcome.
@@ -69,7 +69,7 @@ impl FakeAdmin {
 }
 
 #[tonic::async_trait]
-impl Admin for FakeAdmin {
+impl proto::mock::PartialAdmin for FakeAdmin {
     async fn put_topic(&self, request: Request<PutTopicRequest>) -> RpcResult<PutTopicResponse> {
         let request = request.into_inner();
         self.recorded().puts.push(request.clone());
@@ -87,7 +87,11 @@ impl Admin for FakeAdmin {
     ) -> RpcResult<DescribeTopicResponse> {
         // Only broker-b holds it.
         if self.name == "broker-a" {
-            let error = Error { fate: Fate::Rejected.into(), message: "unknown topic".into() };
+            let error = Error {
+                fate: Fate::Rejected.into(),
+                message: "unknown topic".into(),
+                ..Default::default()
+            };
             let response = DescribeTopicResponse { error: Some(error), ..Default::default() };
             return Ok(Response::new(response));
         }
@@ -161,8 +165,11 @@ impl Admin for FakeAdmin {
             let absent = gone || self.name == "broker-a";
             return Ok(Response::new(ChangeResponse { error: None, absent }));
         }
-        let error = ((self.name == "broker-a") != quota)
-            .then(|| Error { fate: Fate::Rejected.into(), message: self.name.into() });
+        let error = ((self.name == "broker-a") != quota).then(|| Error {
+            fate: Fate::Rejected.into(),
+            message: self.name.into(),
+            ..Default::default()
+        });
         Ok(Response::new(ChangeResponse { error, absent: false }))
     }
 
@@ -224,7 +231,7 @@ impl Admin for FakeAdmin {
         _: Request<ResolveTransactionRequest>,
     ) -> RpcResult<ResolveTransactionResponse> {
         let message = format!("asked {}", self.name);
-        let error = Some(Error { fate: Fate::Rejected.into(), message });
+        let error = Some(Error { fate: Fate::Rejected.into(), message, ..Default::default() });
         Ok(Response::new(ResolveTransactionResponse { error }))
     }
 
@@ -250,7 +257,7 @@ pub(crate) async fn broker(
     let scripted = ScriptedBroker::leading(name);
     let fake = FakeAdmin { name, scripted: scripted.clone(), recorded: Arc::default() };
     let tls = TlsConfig::self_signed(&["localhost".into()]).expect("a certificate");
-    let config = gateway::Config::new(name, 1);
+    let config = gateway_core::Config::new(name, 1);
     let gateway = Gateway::start(config, scripted.clone(), Arc::clone(directory));
     let admin = AdminSwitch::new(fake.clone(), Arc::clone(directory));
     let users = AdminFanout::new(Arc::clone(directory));

@@ -2,7 +2,7 @@
 
 mod admin;
 mod leader;
-#[path = "../../../../client/tests/scripted/mocks/loopback.rs"]
+#[path = "../../../../../client/tests/scripted/mocks/loopback.rs"]
 mod loopback;
 mod node;
 
@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway::{
+use gateway_core::{
     Config, Gateway, GroupView, MemberView, NoLocal, SharedDirectory, TopicRoute, directory::View,
 };
 use proto::{

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::mocks::{FakeAdmin, group, publish, topic, two_groups};
-use gateway::{AdminFanout, AdminSwitch, SharedDirectory};
+use gateway_core::{AdminFanout, AdminSwitch, SharedDirectory};
 use proto::{
     TransactionId,
     admin::{
@@ -126,8 +126,7 @@ async fn a_purge_with_an_unknown_outcome_is_not_retried() {
     let (directory, a, _b) = two_groups().await;
     a.scripted.state().topics = vec![topic("unsure", &["broker-a"])];
     let admin = AdminFanout::new(directory);
-    let mut request = PurgeMessagesRequest::default();
-    request.topic = "unsure".into();
+    let request = PurgeMessagesRequest { topic: "unsure".into(), ..Default::default() };
     let response = admin.purge_messages(Request::new(request)).await.expect("a response");
     assert_eq!(response.into_inner().error.expect("an error").fate(), Fate::Unknown);
     assert_eq!(a.recorded().counting_calls, 1);
@@ -137,9 +136,11 @@ async fn a_purge_with_an_unknown_outcome_is_not_retried() {
 async fn a_resend_with_an_unknown_outcome_is_not_retried() {
     let (directory, a, _b) = two_groups().await;
     let admin = AdminFanout::new(directory);
-    let mut request = ResendDeadLettersRequest::default();
-    request.group = "unsure".into();
-    request.broker_name = "broker-a".into();
+    let request = ResendDeadLettersRequest {
+        group: "unsure".into(),
+        broker_name: "broker-a".into(),
+        ..Default::default()
+    };
     let response = admin.resend_dead_letters(Request::new(request)).await.expect("a response");
     assert_eq!(response.into_inner().error.expect("an error").fate(), Fate::Unknown);
     assert_eq!(a.recorded().counting_calls, 1);

@@ -7,14 +7,14 @@ use std::{
     net::{IpAddr, Ipv4Addr},
     path::Path,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use futures::StreamExt;
-use gateway::{
+use gateway_core::{
     AdminFanout, AdminSwitch, Caller, Gateway, LogLevel, NoLocal, Protected, Security,
     SecurityConfig, SharedDirectory,
     admin::Origin,
@@ -23,11 +23,11 @@ use gateway::{
     transport::TlsMode,
 };
 use hmac::{Hmac, KeyInit, Mac};
+use parking_lot::Mutex;
 use proto::{
     admin::{
         Error, SkipTierObjectRequest, SkipTierObjectResponse, admin_server::Admin, error::Fate,
     },
-    internal::Unpoisoned,
     mock::RpcResult,
     users::{Account, Record, Secret},
 };
@@ -68,19 +68,19 @@ struct Call {
 
 impl Leader {
     fn take_call(&self) -> Option<Call> {
-        self.calls.lock().unpoisoned().pop()
+        self.calls.lock().pop()
     }
 }
 
 #[tonic::async_trait]
-impl Admin for Leader {
+impl proto::mock::PartialAdmin for Leader {
     async fn skip_tier_object(
         &self,
         request: Request<SkipTierObjectRequest>,
     ) -> RpcResult<SkipTierObjectResponse> {
         let (running, _held) = oneshot::channel();
         let call = Call { caller: Caller::of(&request), running };
-        self.calls.lock().unpoisoned().push(call);
+        self.calls.lock().push(call);
         match request.get_ref().name.as_str() {
             HANGS => pending().await,
             FAILS => Err(Status::internal("the store is broken")),
@@ -143,8 +143,7 @@ impl Node {
 
     /// A request as the console makes it, which has not passed through the gRPC server.
     fn request(&self, object: &str) -> Request<SkipTierObjectRequest> {
-        let mut message = SkipTierObjectRequest::default();
-        message.name = object.to_owned();
+        let message = SkipTierObjectRequest { name: object.to_owned(), ..Default::default() };
         let mut request = Request::new(message);
         request.extensions_mut().insert(sign_in(&self.security, USER));
         request.extensions_mut().insert(Origin::new("console", SOURCE));

@@ -1,17 +1,14 @@
 //! A scripted broker.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard},
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use gateway::{Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute};
+use gateway_core::{Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute};
+use parking_lot::{Mutex, MutexGuard};
 use proto::{
     BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic,
     hop::CallId,
-    internal::Unpoisoned,
     session::{
         DescribeGroupRequest, DescribeTopicRequest, DescribeTopicResponse, Down, GroupSettings,
         ListMembersRequest, ListMembersResponse, Placement, Up, sessions_server::Sessions, up,
@@ -92,7 +89,7 @@ impl ScriptedBroker {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, BrokerState> {
-        self.state.lock().unpoisoned()
+        self.state.lock()
     }
 
     async fn gate(&self) -> Result<(), LeaderError> {
@@ -336,7 +333,7 @@ impl Sessions for ScriptedBroker {
             let mut state = self.state();
             if !state.leads {
                 let error = LeaderError::NotLeader { leader: state.leader.clone() };
-                return Err(gateway::status::refusal(&error));
+                return Err(gateway_core::status::refusal(&error));
             }
             state.down = Some(down);
             state.sessions.push(Vec::new());
@@ -357,7 +354,7 @@ impl Sessions for ScriptedBroker {
     ) -> Result<Response<GroupSettings>, Status> {
         let group = request.into_inner().group.parse().expect("gateways ask for valid names");
         let settings = self.group_settings(&group).await;
-        settings.map(Response::new).map_err(|error| gateway::status::refusal(&error))
+        settings.map(Response::new).map_err(|error| gateway_core::status::refusal(&error))
     }
 
     async fn list_members(
@@ -368,7 +365,7 @@ impl Sessions for ScriptedBroker {
         let group = group.parse().expect("gateways ask for valid names");
         let topic = topic.parse().expect("gateways ask for valid names");
         let members = self.group_members(&group, &topic).await;
-        let members = members.map_err(|error| gateway::status::refusal(&error))?;
+        let members = members.map_err(|error| gateway_core::status::refusal(&error))?;
         let client_ids = members.iter().map(ToString::to_string).collect();
         Ok(Response::new(ListMembersResponse { client_ids }))
     }
@@ -380,7 +377,7 @@ impl Sessions for ScriptedBroker {
         let request = request.into_inner();
         let topic: Topic = request.topic.parse().expect("gateways ask for valid names");
         let route = Local::describe_topic(self, &topic, request.create).await;
-        let route = route.map_err(|error| gateway::status::refusal(&error))?;
+        let route = route.map_err(|error| gateway_core::status::refusal(&error))?;
         let response = route.map_or_else(DescribeTopicResponse::default, |route| {
             let placement = route
                 .placement

@@ -6,7 +6,7 @@ use crate::mocks::{
     LoopbackServer, Script, ScriptedBroker, access_point, client, code, from_client, group,
     publish, resource, send, start_broker, topic,
 };
-use gateway::{LeaderError, SharedDirectory};
+use gateway_core::{LeaderError, SharedDirectory};
 use proto::{SendMessageRequest, v2};
 
 const ORDERS: &str = "orders";

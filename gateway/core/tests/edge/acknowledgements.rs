@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use gateway::LeaderError;
+use gateway_core::LeaderError;
 use proto::v2::{self, messaging_service_client::MessagingServiceClient};
 use tonic::transport::Channel;
 

@@ -1,4 +1,4 @@
-//! Legacy encoding: five parameters that narrow an admin call, as metadata.
+//! The parameters that narrow an admin call. They travel as metadata, because any call can have them.
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 
@@ -12,7 +12,6 @@ const SUBSCRIBER: &str = "x-raftmq-subscriber-bin";
 
 /// The scope of an admin call; unrestricted by default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Scope {
     /// Only the brokers of this cluster take part.
     pub cluster: Option<String>,

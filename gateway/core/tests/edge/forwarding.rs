@@ -8,7 +8,7 @@ use crate::mocks::{
     eventually, from_client, group, name, poll, publish, send, start_broker, topic,
 };
 use futures::StreamExt;
-use gateway::{LeaderError, SharedDirectory};
+use gateway_core::{LeaderError, SharedDirectory};
 use proto::{
     ConsumerGroup, QueueId, QueueOffset, ReceiptHandle, TransactionId, hop, limits, produce,
     produce::produce_client::ProduceClient,

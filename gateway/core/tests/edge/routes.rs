@@ -4,7 +4,7 @@ use crate::mocks::{
     LoopbackServer, ScriptedBroker, access_point, client, code, from_client, group, publish,
     resource, start_broker, topic,
 };
-use gateway::SharedDirectory;
+use gateway_core::SharedDirectory;
 use proto::v2::{
     Address, AddressScheme, Endpoints, QueryAssignmentRequest, QueryRouteRequest,
     QueryRouteResponse,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use gateway::{
+use gateway_core::{
     AdminFanout, Config, Directory, Gateway, Local, LogLevel, Protected, SharedDirectory,
     TlsConfig, listener, server::Services,
 };

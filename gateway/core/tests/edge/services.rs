@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use gateway::{
+use gateway_core::{
     AdminFanout, Gateway, LogLevel, NoLocal, Protected, SharedDirectory, TlsConfig, listener,
     server::Services,
 };
