@@ -45,14 +45,14 @@ TIMED_MOVE := under_load::masters_and_slaves_of_5_5
 # `make test-apps` compares with 0.1.3, which is this commit.
 APPS_RELEASE := d30c201
 RECORD_APPS := --systems 0.1.3 rocketmq --release "$(TARGET)/released/$(APPS_RELEASE)/bin"
-# `--all-targets` leaves out the tests with `test = false`, the API check among them, even beside
-# `--test '*'`. So lint runs it twice; the second run compiles only those.
+# `--all-targets` leaves out the tests with `test = false`, even beside `--test '*'`.
+# So lint runs it twice; the second run compiles only those.
 CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-unit test-all test-long test-clients test-apps test-backup test-deploy test-machines test-dist test-arm64 test-tutorials lint advisories fix check \
-	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short api-baseline doc site dist dist-arm64 package \
+	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short doc site dist dist-arm64 package \
 	release portable build programs programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
@@ -88,8 +88,8 @@ test-unit: packages ## the tests that start no server and need no client or brow
 test-all: ## every suite, and a table of results; needs root, micromamba and an idle machine
 	@.ci/suites lint test test-long test-clients test-apps test-tutorials test-backup test-deploy test-machines test-dist test-arm64 jepsen bench-timing
 
-test-long: programs clients ## cluster tests at full volume, upgrades from the releases, and operator runs
-	@MQTEST_RELEASED="$$(.ci/released "$(TARGET)/released")"; export MQTEST_RELEASED; \
+test-long: programs clients ## cluster tests at full volume, upgrades from the last release, and operator runs
+	@MQTEST_RELEASED="$$(.ci/released "$(TARGET)/released" bf8fbf9 latest)"; export MQTEST_RELEASED; \
 	MQTEST_LONG=1 $(call RUN_TESTS,release) --test=released --test=cluster $(ONLY)
 
 # Each of these tests runs several JVMs.
@@ -138,7 +138,7 @@ jepsen: programs packages-faults ## ten minutes of fault runs, with one round of
 jepsen-short: programs packages-faults ## three short fault runs, as in CI
 	@"$(PROGRAMS)/jepsen" ci --short --store "$(TARGET)/jepsen"
 
-lint: packages site ## formatting, linters and type checkers of every language, the manual, the released Rust API, and the dependencies
+lint: packages site ## formatting, linters and type checkers of every language, the manual, and the dependencies
 	$(CARGO) fmt --all --check
 	$(CLIPPY) --all-targets -- -D warnings
 	$(CLIPPY) --test '*' -- -D warnings
@@ -202,10 +202,6 @@ bench-tier: release programs-test packages-clients ## benchmark tiered storage a
 package: ## package the SDK and its protocol crate, in package/ of the target directory
 	$(CARGO) package -p proto -p raftmq-client --config 'patch.crates-io.proto.path="$(CURDIR)/proto"'
 
-api-baseline: packages ## add the last release of .ci/released to tests/api
-	cd tests/api && python3 -B -m unittest test_generate
-	python3 -B tests/api/generate.py "$$(.ci/released "$(TARGET)/released" latest)/latest/source"
-
 doc: packages ## API documentation of all crates
 	RUSTDOCFLAGS="-D warnings" .ci/cargo doc --workspace --no-deps
 
@@ -218,18 +214,15 @@ release: packages ## the shipped binaries, in release/ of the target directory
 portable: packages
 	$(FOR_DIST) $(BUILD_RELEASE)
 
-# debug/ gets copies, for scripts that run the binaries from there.
 build: programs ## all binaries: shipped, fault suite, demo and benchmarks
 	$(BUILD_RELEASE) --bins
-	@cd "$(RELEASE)" && cp --remove-destination $(SHIPPED) demo bench bench_clients bench_long \
-		"$(PROGRAMS)/broker-faults" ../debug
 
 programs: release programs-test
 	$(BUILD_TEST) --bin jepsen-sim
 	@install -CDt "$(PROGRAMS)" $(SHIPPED:%="$(RELEASE)/%") "$(TARGET)"/debug/{jepsen,jepsen-sim}
 	@install -C "$(PROGRAMS)-test/broker" "$(PROGRAMS)/broker-faults"
 
-# Links in a directory of their own, because `make build` puts the shipped binaries into debug/.
+# Links in a directory of their own, which a later cargo command with other features leaves alone.
 programs-test: packages
 	$(BUILD_TEST) $(SHIPPED:%=--bin %) --bin install_clients --bin jepsen
 	@mkdir -p "$(PROGRAMS)-test"

@@ -26,9 +26,6 @@ pub fn program(name: &str) -> PathBuf {
     path
 }
 
-#[doc(hidden)]
-pub use self::program as shipped;
-
 /// The root of the repository.
 #[must_use]
 pub fn repository() -> PathBuf {

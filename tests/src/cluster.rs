@@ -13,8 +13,6 @@ use proto::{admin, v2};
 use tokio::sync::SemaphorePermit;
 
 use crate::address::Host;
-#[doc(hidden)]
-pub use crate::compat::Plan;
 use crate::consumer::Consumer;
 use crate::group::BrokerGroup;
 use crate::ledger::Ledger;

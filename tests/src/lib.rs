@@ -15,7 +15,6 @@ pub mod binaries;
 pub mod browser;
 pub mod classic;
 pub mod cluster;
-mod compat;
 pub mod consumer;
 pub mod damage;
 pub mod eventually;
@@ -41,7 +40,6 @@ pub mod scale;
 pub mod scratch;
 pub mod security;
 mod slots;
-#[doc(hidden)]
 pub mod steps;
 mod timeouts;
 pub mod tls;

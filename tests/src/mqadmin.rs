@@ -11,9 +11,6 @@ use crate::{Cluster, binaries};
 pub const SOON: Duration = Duration::from_secs(20);
 /// Timeout of a command that waits for a replica to catch up.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
-#[doc(hidden)]
-pub use self::TIMEOUT as PATIENCE;
-
 /// Runs a command through this address. Exit code and output.
 ///
 /// # Panics

@@ -18,8 +18,6 @@ use crate::rpc::{DEADLINE, Rpc};
 
 /// How long a producer retries a message.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
-#[doc(hidden)]
-pub use self::TIMEOUT as PATIENCE;
 /// Between two attempts of one message.
 const PAUSE: Duration = Duration::from_millis(20);
 

@@ -10,14 +10,13 @@ use tests::binaries::repository;
 
 /// The workspace crates that each crate may use, by their folders. `jepsen` is a black-box test:
 /// only its simulation links the servers.
-const DEPENDENCIES: [(&str, &[&str]); 19] = [
+const DEPENDENCIES: [(&str, &[&str]); 17] = [
     ("proto", &[]),
     ("commitlog", &[]),
     ("raft", &["commitlog", "proto"]),
     ("backup", &["commitlog", "proto"]),
     ("gateway/core", &["proto"]),
     ("gateway/remoting", &["gateway/core", "proto"]),
-    ("gateway", &["gateway/core", "gateway/remoting"]),
     ("console", &["gateway/core", "proto"]),
     ("broker/state", &["raft", "commitlog", "proto"]),
     (
@@ -33,21 +32,43 @@ const DEPENDENCIES: [(&str, &[&str]); 19] = [
             "backup",
             "commitlog",
             "console",
-            "gateway",
+            "gateway/core",
+            "gateway/remoting",
             "proto",
         ],
     ),
     (
         "broker/costs",
-        &["raft", "backup", "commitlog", "console", "gateway/core", "gateway", "proto", "tests"],
+        &[
+            "raft",
+            "backup",
+            "commitlog",
+            "console",
+            "gateway/core",
+            "gateway/remoting",
+            "proto",
+            "tests",
+        ],
     ),
-    ("namesrv", &["console", "gateway", "proto"]),
+    ("namesrv", &["console", "gateway/core", "gateway/remoting", "proto"]),
     ("client", &["proto"]),
     ("cli", &["backup", "client", "proto"]),
     ("jepsen", &["proto"]),
-    ("jepsen/sim", &["jepsen", "broker", "namesrv", "gateway", "raft", "commitlog", "proto"]),
+    (
+        "jepsen/sim",
+        &[
+            "jepsen",
+            "broker",
+            "broker/service",
+            "broker/state",
+            "namesrv",
+            "gateway/core",
+            "raft",
+            "commitlog",
+            "proto",
+        ],
+    ),
     ("tests", &["client", "cli", "proto", "jepsen"]),
-    ("tests/api", &[]),
 ];
 
 /// The names that the top level of the repository must have.
@@ -353,7 +374,7 @@ fn codes_of_rocketmq_are_chosen_in_the_status_files() {
         "jepsen/",
         "tests/",
         "broker/tests/",
-        "gateway/tests/",
+        "gateway/core/tests/",
         "namesrv/tests/",
         "proto/",
     ];
@@ -406,8 +427,8 @@ fn file_names_are_specific() {
 
 #[test]
 fn every_library_warns_of_unwrap() {
-    // These are tests, a binary, and a list of re-exports.
-    let exempt = ["tests", "tests/api", "broker/costs", "jepsen/sim", "gateway"];
+    // These are tests and a binary.
+    let exempt = ["tests", "broker/costs", "jepsen/sim"];
     for (krate, _) in DEPENDENCIES.iter().filter(|(krate, _)| !exempt.contains(krate)) {
         let lib = fs::read_to_string(repository().join(krate).join("src/lib.rs"));
         let lib = lib.unwrap_or_else(|e| panic!("{krate}/src/lib.rs: {e}"));

@@ -15,7 +15,7 @@ use tests::{Cluster, eventually};
 use crate::check::level_5::auth_arguments;
 use crate::check::{Expected, ack, backups, bucket_url, copy_directory, plan, receive};
 use crate::steps::{LATEST, admin, message, released, send, wait_for};
-use crate::{check, level_5, level_6, level_7, level_8, level_9, level_10};
+use crate::{check, level_5, level_6, level_7, level_8, level_9, level_10, level_11};
 
 const LISTINGS: [&str; 14] = [
     "exportMetadata",
@@ -82,10 +82,7 @@ pub(crate) async fn write(fixture: &Path) {
     // Later changes are only in the data directory's log, but in the backup's state.
     admin(&cluster, "snapshotNow -b broker-a").await;
     deliveries(&cluster, &mut expected).await;
-    // A release that refuses this setting has no grace period.
-    let at = node.addresses.client.to_string();
-    let line = "updateBrokerConfig -k log.retention_grace -v 0s";
-    tests::mqadmin::run(&cluster, &at, line, CATCH_UP).await;
+    admin(&cluster, "updateBrokerConfig -k log.retention_grace -v 0s").await;
     wait_for(&cluster, "topicStatus -t trimmed", "\"min_offset\":1").await;
     level_6::write(&mut cluster).await;
     expected.has_level_6 = true;
@@ -93,11 +90,13 @@ pub(crate) async fn write(fixture: &Path) {
     level_8::write(&cluster).await;
     expected.level_9 = Some(level_9::write(&cluster, &tier).await);
     expected.level_10 = Some(level_10::write(&cluster).await);
+    level_11::write(&cluster).await;
+    expected.has_level_11 = true;
     // These two come last, because a queue lock and a renewed delivery last only a minute.
     expected.level_5 = Some(level_5::write(&cluster).await);
     of_level_7.renewed_handle = level_7::confirmed_delivery(&cluster).await;
     expected.level_7 = Some(of_level_7);
-    let listings: [&[&str]; 7] = [
+    let listings: [&[&str]; 8] = [
         &LISTINGS,
         &level_5::LISTINGS,
         &level_6::LISTINGS,
@@ -105,6 +104,7 @@ pub(crate) async fn write(fixture: &Path) {
         &level_8::LISTINGS,
         &level_9::LISTINGS,
         &level_10::LISTINGS,
+        &level_11::LISTINGS,
     ];
     for line in listings.concat() {
         expected.listings.insert(line.into(), admin(&cluster, line).await);
@@ -130,6 +130,7 @@ pub(crate) async fn write(fixture: &Path) {
     level_5::assert_has_key_summary(&cluster);
     level_9::assert_has_records(&cluster, &level_9::RECORDS);
     level_9::assert_has_records(&cluster, &level_10::RECORDS);
+    level_9::assert_has_records(&cluster, &level_11::RECORDS);
     node.start();
     cluster.finish().await;
 }

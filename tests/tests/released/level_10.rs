@@ -11,7 +11,7 @@ use crate::check::CLIENT_ID;
 use crate::check::level_5::{classic_send, connect};
 use crate::check::level_9::RecordedSend;
 use crate::check::level_10::{COPIED_BYTES, Expected, INHERITED_LIMIT, may_pull, trace_events};
-use crate::check::rollout::{self, GROUP, Member, NEW_FILTER, OLD_FILTER, RETRY_TOPIC, TOPIC};
+use crate::check::rollout::{GROUP, Member, NEW_FILTER, OLD_FILTER, RETRY_TOPIC, TOPIC, UNORDERED};
 use crate::level_9::record_send;
 use crate::steps::{admin, classic_commit, message, send};
 
@@ -33,7 +33,7 @@ pub(crate) fn arguments_before_restore() -> [OsString; 2] {
     ["--set".into(), format!("{key}={value}").into()]
 }
 
-async fn send_all(cluster: &Cluster, topic: &str, bodies: &[&'static str]) {
+pub(crate) async fn send_all(cluster: &Cluster, topic: &str, bodies: &[&'static str]) {
     for body in bodies {
         send(cluster, message(topic, MessageType::Normal, body)).await;
     }
@@ -121,41 +121,39 @@ async fn traced_message(cluster: &Cluster) {
     .await;
 }
 
-/// The new member fails `b0`. The old one passes its retry, `b1` and `b2`, which are set aside.
+/// The new member fails `b0`. The old one passes `b1` and `b2`, which are set aside.
 async fn rollout_in_progress(cluster: &Cluster) {
     cluster.topic(TOPIC, 1).await;
-    let mut old = Member::join(cluster, "old", OLD_FILTER).await;
-    let mut new = Member::join(cluster, "new", NEW_FILTER).await;
+    let mut old = Member::join(cluster, UNORDERED, "old", OLD_FILTER).await;
+    let mut new = Member::join(cluster, UNORDERED, "new", NEW_FILTER).await;
 
-    let ticket = send_tagged(cluster, "b0").await;
+    let ticket = send_tagged(cluster, TOPIC, "b0").await;
     assert_eq!(new.consume(TOPIC).await, [("b0".to_owned(), 0)]);
     let back = Frame::new(36).with("group", GROUP).with("offset", ticket);
     new.connection.ok(back.with("originMsgId", "b0").with("delayLevel", 1)).await;
 
     for body in ["a1", "b1", "c1", "b2"] {
-        send_tagged(cluster, body).await;
+        send_tagged(cluster, TOPIC, body).await;
     }
     assert_eq!(old.consume(TOPIC).await, [("a1".to_owned(), 0)]);
 
-    eventually("the retry is set aside", CATCH_UP, async || {
-        assert_eq!(old.consume(RETRY_TOPIC).await, []);
-        let status = rollout::status(cluster, RETRY_TOPIC).await;
-        if status["waiting"] == 1 { Ok(()) } else { Err(status.to_string()) }
+    let retry_end = Frame::new(30).with("topic", RETRY_TOPIC).with("queueId", 0);
+    eventually("the retry is due", CATCH_UP, async || {
+        let end = old.connection.call(retry_end.clone()).await;
+        if end.field("offset") == Some("1") { Ok(()) } else { Err(format!("{end:?}")) }
     })
     .await;
-    assert_eq!(old.consume(RETRY_TOPIC).await, []);
 
     // The new member leaves first, because it would get the messages if it were alone. Without any
     // member, no filter is retired.
-    for mut member in [new, old] {
-        member.connection.ok(Frame::new(35).with("consumerGroup", GROUP)).await;
-    }
+    new.leave().await;
+    old.leave().await;
 }
 
 /// The first letter of the body is the tag. Returns the number in the offset message id.
-async fn send_tagged(cluster: &Cluster, body: &str) -> u64 {
+pub(crate) async fn send_tagged(cluster: &Cluster, topic: &str, body: &str) -> u64 {
     let properties = format!("UNIQ_KEY\u{1}{body}\u{2}TAGS\u{1}{}", &body[..1]);
-    let request = classic_send(TOPIC, 0, body).with("i", properties);
+    let request = classic_send(topic, 0, body).with("i", properties);
 
     let sent = connect(cluster).await.ok(request).await;
     Ticket::bits_in(&sent.fields["msgId"]).expect("an offset message id")

@@ -1,8 +1,7 @@
-//! The operator run passes on today's binaries, and finds the messages that releases lose.
+//! The operator run passes on today's binaries, and finds injected bugs.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use jepsen::exit::{INVALID, VALID};
@@ -11,14 +10,13 @@ use tests::binaries::program;
 use tests::process::run_to_end;
 use tests::scratch::Scratch;
 
-use crate::steps::released;
-
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Checks the kinds of anomaly of a run with the binaries beside `broker`.
-async fn assert_anomalies(broker: &Path, nemesis: &str, expected: &[&str]) {
+/// Checks the kinds of anomaly of a run.
+async fn assert_anomalies(nemesis: &str, expected: &[&str]) {
     let _alone = tests::cluster::alone().await;
     let scratch = Scratch::new();
+    let broker = program("broker");
     let bin = format!("--bin={}", broker.parent().expect("a directory").display());
     let store = format!("--store={}", scratch.path().display());
     let mut arguments = vec!["operator", "--seed=1", &bin, &store, "--nemesis"];
@@ -38,46 +36,26 @@ async fn assert_anomalies(broker: &Path, nemesis: &str, expected: &[&str]) {
 #[tokio::test]
 #[ignore = "needs root to mount file systems"]
 async fn no_operation_and_no_single_disk_costs_a_message() {
-    assert_anomalies(&program("broker"), "queues,disks", &[]).await;
+    assert_anomalies("queues,disks", &[]).await;
 }
 
 #[tokio::test]
 async fn switches_and_failovers_cost_no_message_that_cannot_be_exported() {
-    assert_anomalies(&program("broker"), "regions", &[]).await;
-}
-
-#[tokio::test]
-async fn the_release_loses_skips_and_refuses_messages_when_queues_change() {
-    let broker = released("7ab3c98", "bin/broker");
-    assert_anomalies(&broker, "queues", &["lost", "refused-send", "skipped"]).await;
-}
-
-#[tokio::test]
-#[ignore = "needs root to mount file systems"]
-async fn the_release_loses_messages_when_one_disk_is_full() {
-    assert_anomalies(&released("7ab3c98", "bin/broker"), "disks", &["lost", "skipped"]).await;
+    assert_anomalies("regions", &[]).await;
 }
 
 #[tokio::test]
 async fn changes_of_placement_neither_reorder_nor_repeat_messages() {
-    assert_anomalies(&program("broker"), "placement", &[]).await;
+    assert_anomalies("placement", &[]).await;
 }
 
 #[tokio::test]
 async fn they_do_without_the_holds_and_without_the_window() {
-    let broker = program("broker");
-    assert_anomalies(&broker, "placement --bug B17", &["overtaken"]).await;
-    assert_anomalies(&broker, "placement --bug B24", &["duplicate"]).await;
+    assert_anomalies("placement --bug B17", &["overtaken"]).await;
+    assert_anomalies("placement --bug B24", &["duplicate"]).await;
 }
 
 #[tokio::test]
 async fn every_send_is_accounted_for_when_the_features_are_mixed() {
-    assert_anomalies(&program("broker"), "mixed --time 150", &[]).await;
-}
-
-#[tokio::test]
-async fn d30c201_loses_repeats_and_reorders_messages_when_the_features_are_mixed() {
-    let broker = released("d30c201", "bin/broker");
-    let expected = ["duplicate", "lost", "overtaken", "skipped", "unexpected"];
-    assert_anomalies(&broker, "mixed", &expected).await;
+    assert_anomalies("mixed --time 150", &[]).await;
 }

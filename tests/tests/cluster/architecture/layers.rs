@@ -81,14 +81,13 @@ fn paths_in(code: &str, module: &str) -> Vec<String> {
 /// The broker's crates, from the bottom up. They name each other's layers as `crate::layer`.
 const CRATES: [&str; 3] = ["broker/state", "broker/service", "broker"];
 
-/// The module path and the code of each file of the broker's libraries, without tests and the
-/// modules of released names.
+/// The module path and the code of each file of the broker's libraries, without tests.
 fn modules() -> Vec<(String, String)> {
     let module = |path: &PathBuf| {
         let file = relative(path);
         let name = file.split_once("/src/")?.1.strip_suffix(".rs")?.trim_end_matches("/mod");
         let layer = name.split('/').next()?;
-        if ["lib", "main"].contains(&layer) || layer.ends_with("compat") {
+        if ["lib", "main"].contains(&layer) {
             return None;
         }
 
@@ -127,7 +126,7 @@ fn the_broker_imports_only_downwards() {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
     let unused: Vec<_> = order.iter().zip(used).filter(|(_, used)| !used).collect();
-    assert_eq!(unused, [(&"compat".to_owned(), false)]);
+    assert_eq!(unused, []);
 }
 
 #[test]
@@ -138,26 +137,5 @@ fn no_feature_adds_methods_to_the_shared_types() {
         for (module, code) in modules().iter().filter(|(module, _)| !module.starts_with(home)) {
             assert!(!code.contains(&format!("impl {shared} {{")), "{module} extends {shared}");
         }
-    }
-}
-
-#[test]
-fn the_broker_calls_none_of_its_released_forwarders() {
-    let forwarders =
-        fs::read_to_string(repository().join("broker/service/src/service_compat/broker.rs"));
-    let forwarders = forwarders.expect("the forwarders");
-    let mut calls = Vec::new();
-    for table in forwarders.split("forward!(").skip(1) {
-        let (header, rows) = table.split_once(" {\n").expect("a type");
-        let receiver = header.rsplit(' ').next().expect("a type").to_lowercase();
-        let rows = rows.split("});").next().unwrap_or_default().split(';');
-        let names = rows.filter_map(|row| Some(row.split_once('(')?.0.trim()));
-        calls.extend(names.map(|name| format!("{receiver}.{name}(")));
-    }
-    assert!(calls.contains(&"broker.send(".to_owned()));
-    for (module, code) in modules() {
-        let code = code.split_whitespace().collect::<String>().replace("view()", "view");
-        let call = calls.iter().find(|call| code.contains(*call));
-        assert_eq!(call, None, "in {module}");
     }
 }

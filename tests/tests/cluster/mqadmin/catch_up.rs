@@ -36,17 +36,6 @@ async fn until(shell: &Shell<'_>, line: &str, code: i32, check: impl Fn(&str) ->
     .await
 }
 
-/// Waits until the broker groups record lifted quotas.
-async fn until_level_10(cluster: &Cluster) {
-    for group in &cluster.groups {
-        eventually("the feature level is 10", CATCH_UP, async || {
-            let level = group.nodes[0].metric("raftmq_feature_level").await.unwrap_or_default();
-            if level >= 10.0 { Ok(()) } else { Err(level.to_string()) }
-        })
-        .await;
-    }
-}
-
 /// The second broker group misses that one quota is raised, and another lifted. Returns the command
 /// that applies a file with the new quotas.
 async fn miss_quotas(shell: &Shell<'_>) -> String {
@@ -75,27 +64,10 @@ async fn assert_takes_a_burst(group: &BrokerGroup) {
 async fn a_raised_and_a_lifted_quota_catch_up() {
     let cluster = Cluster::of(1).groups(2).start().await;
     let shell = Shell(&cluster);
-    until_level_10(&cluster).await;
     let apply = miss_quotas(&shell).await;
 
     until(&shell, &format!("{apply} --dryRun"), 0, |output| output.contains("matches")).await;
     until(&shell, "quotaList", 0, |output| !output.contains("billing")).await;
-    assert_takes_a_burst(&cluster.groups[1]).await;
-    cluster.finish().await;
-}
-
-/// Below feature level 10 nothing catches up, so the drift lasts.
-#[tokio::test(flavor = "multi_thread")]
-async fn apply_finds_and_mends_a_quota_that_has_not_caught_up() {
-    let cluster = Cluster::of(1).groups(2).set("fault.level", "9").start().await;
-    let shell = Shell(&cluster);
-    let apply = miss_quotas(&shell).await;
-
-    let drift = until(&shell, &format!("{apply} --dryRun"), DRIFT, |_| true).await;
-    assert_has(&drift, "~ quota of topic orders: differs on broker-b");
-
-    shell.ok(&apply).await;
-    assert_has(&shell.ok(&format!("{apply} --dryRun")).await, "matches");
     assert_takes_a_burst(&cluster.groups[1]).await;
     cluster.finish().await;
 }
@@ -105,7 +77,6 @@ async fn a_failed_deletion_deletes_nothing_later_and_its_leftovers_are_shown() {
     let cluster = Cluster::of(1).groups(2).start().await;
     let shell = Shell(&cluster);
     let lagging = &cluster.groups[1];
-    until_level_10(&cluster).await;
 
     let topics = ["orders", "shared", "removed"];
     for topic in topics {

@@ -132,17 +132,3 @@ async fn skip_retries_takes_several_steps_and_survives_the_leader() {
     leader.start();
     cluster.finish().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn skip_retries_changes_nothing_below_its_feature_level() {
-    let cluster = Cluster::of(1).set("fault.level", "10").start().await;
-    let shell = Shell(&cluster);
-    cluster.topic("orders", 1).await;
-    Consumer::open(&cluster, "broker-a").await.fail("orders", LATE).await;
-
-    let refusal = shell.exits(1, &format!("{SKIP} --skipRetries --yes")).await;
-    assert_has(&refusal, "needs feature level 11");
-    assert_eq!(pending(&shell, "orders").await, 1);
-    assert_eq!(shell.json(&format!("{SKIP} --dryRun")).await["skipped"], 1);
-    cluster.finish().await;
-}

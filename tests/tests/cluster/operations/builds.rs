@@ -138,10 +138,10 @@ async fn a_setting_that_differs_is_reported_until_it_is_corrected() {
 async fn another_build_is_reported_without_a_quorum_and_a_paused_node_is_unknown() {
     let cluster = Cluster::of(3).set("console", "127.0.0.1:0").lay_out().await;
     let [first, second, third] = &cluster.nodes[..] else { unreachable!() };
-    third.process().set_extra(vec!["--set".into(), format!("fault.level={}", LEVEL - 1).into()]);
+    third.process().set_extra(vec!["--set".into(), format!("fault.level={}", LEVEL + 1).into()]);
     cluster.heal();
-    let older = format!("feature level {}) on node 3", LEVEL - 1);
-    assert_contains(&await_list(&cluster, &older).await, &["warning: broker-a: the build differs"]);
+    let newer = format!("feature level {}) on node 3", LEVEL + 1);
+    assert_contains(&await_list(&cluster, &newer).await, &["warning: broker-a: the build differs"]);
     for node in [first, third] {
         await_metric(node, "raftmq_replica_builds", 2).await;
     }
@@ -149,7 +149,7 @@ async fn another_build_is_reported_without_a_quorum_and_a_paused_node_is_unknown
 
     second.pause();
     let list = await_list(&cluster, "the settings of node 2 were not compared").await;
-    assert_contains(&list, &["no response within 1s", &older]);
+    assert_contains(&list, &["no response within 1s", &newer]);
     await_metric(first, "raftmq_replicas_not_compared", 1).await;
 
     third.kill();

@@ -357,23 +357,3 @@ async fn the_refusal_of_conflicts_is_part_of_the_specification() {
     assert!(refuses().await);
     cluster.finish().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn feature_level_9_refuses_what_it_cannot_store() {
-    let cluster = Cluster::of(1).set("fault.level", "9").start().await;
-    until_done(&cluster, &format!("updateTopic -t {TOPIC} -b {A} -w 1 --dedupKey keys")).await;
-    let mut connection = connect(&cluster, A).await;
-    connection.ok(with_keys("1 2", "first")).await;
-    connection.ok(with_keys("2 1", "first")).await;
-
-    let refused = connection.call(with_keys("2 1", "second")).await;
-    assert!(refused.code != 0 && refused.remark.contains("level 10"), "{}", refused.remark);
-    connection.ok(half(0, "SAME")).await;
-    assert_eq!(connection.call(half(0, "SAME")).await.code, SERVICE_NOT_AVAILABLE);
-
-    let (code, output) =
-        try_admin(&cluster, &format!("updateTopic -t {TOPIC} --dedupRefuseConflicts true")).await;
-    assert!(code != 0 && output.contains("feature level 10"), "{code}: {output}");
-    assert_eq!(stored(&cluster).await, 1);
-    cluster.finish().await;
-}

@@ -90,22 +90,6 @@ async fn daily_counts_survive_a_transfer_of_leadership_and_the_death_of_the_lead
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_that_is_not_upgraded_counts_at_its_leader() {
-    let cluster = Cluster::of(3).set("fault.level", "5").start().await;
-    let name_server = cluster.nameservers[0].address;
-    let create = format!("updateTopic -c DefaultCluster -t {TOPIC} -w 1");
-    mqadmin::json(&cluster, &name_server.to_string(), &create).await;
-    let mut client = open_served(name_server).await;
-    client.ok(send(TOPIC, "xy")).await;
-    client.ok(pull(0)).await;
-    client.ok(commit(1)).await;
-    // The leader deals with its new counts before it makes a digest.
-    cluster.replicas_agree().await;
-    assert_counts(&cluster, &mut client, 1, 1).await;
-    cluster.finish().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_classic_client_counts_once_and_its_pulls_and_pops_have_a_rate() {
     let cluster = Cluster::of(3).set("remoting.route", "access-point").start().await;
     cluster.topic(TOPIC, 1).await;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jepsen::db::arguments;
+use tests::binaries::LEVEL;
 use tests::cluster::CATCH_UP;
 use tests::node::{Addresses, Node};
 use tests::rpc::Rpc;
@@ -203,9 +204,10 @@ async fn a_new_machine_with_the_promoted_standbys_settings_is_no_standby() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_cannot_follow_the_promoted_release_keeps_its_data() {
-    let cluster = Cluster::of(1).set("fault.level", "10").start().await;
+    let cluster = Cluster::of(1).start().await;
     cluster.topic(TOPIC, 2).await;
-    let regions = Regions::lay_out(cluster, 1, &[]).await;
+    let newer = ["--set".into(), format!("fault.level={}", LEVEL + 1).into()];
+    let regions = Regions::lay_out(cluster, 1, &newer).await;
     regions.start_second().await;
     let first = regions.at_first();
 
@@ -213,13 +215,14 @@ async fn a_replica_that_cannot_follow_the_promoted_release_keeps_its_data() {
     regions.expect(regions.at_second(), "promoteStandby --yes --force", 0, "is promoted").await;
     eventually("the feature level rises", CATCH_UP, async || {
         let level = regions.second[0].nodes[0].metric("raftmq_feature_level").await.ok();
-        if level > Some(10.0) { Ok(()) } else { Err(format!("{level:?}")) }
+        if level > Some(f64::from(LEVEL)) { Ok(()) } else { Err(format!("{level:?}")) }
     })
     .await;
 
     regions.first.heal();
     regions.until_superseded(first, 1).await;
-    regions.expect(first, "rejoinStandby --yes --force", 1, "supports only 10").await;
+    let refusal = format!("supports only {LEVEL}");
+    regions.expect(first, "rejoinStandby --yes --force", 1, &refusal).await;
     regions.until_superseded(first, 1).await;
 }
 

@@ -97,12 +97,3 @@ async fn the_rights_on_a_topic_are_enough_and_required() {
     assert!(refused.message().contains("needs Get on Topic:orders"), "{refused}");
     secured.cluster.finish().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_broker_group_of_an_earlier_feature_level_refuses_tracing() {
-    let cluster = Cluster::of(1).set("fault.level", "9").start().await;
-
-    let (code, output) = run(&cluster, "updateTopic -t orders --trace true").await;
-    assert!(code == 3 && output.contains("feature level 10"), "{output}");
-    cluster.finish().await;
-}
