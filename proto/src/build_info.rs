@@ -29,7 +29,7 @@ pub fn current() -> BuildInfo {
     }
 }
 
-/// A build as text. Releases before 0.1.3 report only their version.
+/// A build as text.
 pub fn describe(build: &BuildInfo) -> String {
     let BuildInfo { version, commit, feature_level } = build;
     if commit.is_empty() {

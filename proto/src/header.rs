@@ -6,7 +6,6 @@ pub const CLIENT_ID: &str = "x-mq-client-id";
 pub const LANGUAGE: &str = "x-mq-language";
 pub const CLIENT_VERSION: &str = "x-mq-client-version";
 pub const PROTOCOL: &str = "x-mq-protocol";
-pub const REQUEST_ID: &str = "x-mq-request-id";
 /// The namespace of every resource in the request that has none of its own.
 pub const NAMESPACE: &str = "x-mq-namespace";
 /// The text that the signature covers.

@@ -17,7 +17,6 @@ pub type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send
 
 /// Serves a [`MessagingMock`] as a [`MessagingService`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct MockService<T>(T);
 
 macro_rules! messaging_mock {

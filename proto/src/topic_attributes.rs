@@ -29,7 +29,6 @@ pub const MIXED: [MessageType; 4] =
 
 /// The requested changes; `None` for attributes that are not given.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AttributeChanges {
     /// The message types to accept.
     pub types: Option<Vec<MessageType>>,

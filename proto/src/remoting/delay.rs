@@ -15,7 +15,6 @@ const DELIVER_MS: &str = "TIMER_DELIVER_MS";
 
 /// When a message is to be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Delay {
     pub due: Timestamp,
     /// The effective level, if the message asks for one.

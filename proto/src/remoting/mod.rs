@@ -50,11 +50,6 @@ const RETRY_PREFIX: &str = "%RETRY%";
 /// Marks the sender of a half message as a producer group.
 const PRODUCER_GROUP_PREFIX: &str = "%PGROUP%";
 
-/// The delay of a level in the default table; see [`delay::DelayLevels::get`].
-pub fn delay_of_level(level: i64) -> Option<Duration> {
-    delay::DEFAULT_LEVELS.get(level).map(|(_, delay)| delay)
-}
-
 /// The topic that a classic client means by this name.
 ///
 /// # Errors

@@ -86,7 +86,6 @@ pub fn split_properties<'a>(input: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
 
 /// The parts of a record that tools read.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Parts<'a> {
     pub offset: u64,
     pub stored: Timestamp,

@@ -45,7 +45,7 @@ impl StoredTopic {
                     let route = parts.route.get_or_insert_default();
                     route.options = Some(explicit(options.unwrap_or_default()));
                 }
-                // A released access point knows no deduplication, and must not turn it off.
+                // A record of an old release knows no deduplication, and must not turn it off.
                 None if self.keys().is_none() && known.is_some_and(Self::deduplicates) => {}
                 None => {
                     parts.route = self.derived_route(host, known, source);
@@ -90,7 +90,7 @@ impl StoredTopic {
         Some(whole)
     }
 
-    /// A released access point stores no other hosts, so the counts follow from the placement.
+    /// A record of an old release has no other hosts, so the counts follow from the placement.
     fn derived_route(
         &self,
         host: &str,

@@ -1,7 +1,7 @@
 //! The specifications of topics and consumer groups. No I/O.
 //!
 //! Users see one specification for each topic (`TopicSpec`) and consumer group (`GroupSpec`). A
-//! broker group stores it in parts, each with a version, because the released RPCs write one part
+//! broker group stores it in parts, each with a version, because some RPCs write one part
 //! at a time:
 //!
 //! | of a | parts |
