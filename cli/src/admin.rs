@@ -6,7 +6,6 @@ mod backup;
 mod brokers;
 mod command;
 mod command_line;
-mod compat;
 mod consumers;
 mod dispatch;
 mod invocation;
@@ -26,6 +25,4 @@ mod tier;
 mod topics;
 mod ui;
 
-#[doc(hidden)]
-pub use compat::{Args, Command, run};
-pub use invocation::{Invocation, main};
+pub use invocation::main;

@@ -13,7 +13,6 @@ use crate::{connect::Connector, output::Report, security::SecurityArgs, terminal
 mod bit_set;
 mod ceiling;
 mod cluster;
-mod compat;
 mod connection;
 mod consume;
 mod disk;
@@ -31,15 +30,13 @@ mod scenario;
 mod template;
 mod units;
 
-#[doc(hidden)]
-pub use compat::{Args, run};
-pub use load::LoadArgs;
+use load::LoadArgs;
 
 /// A parsed command line.
 #[derive(Debug, Parser)]
 #[command(name = "mqbench", about = "Benchmarks a RaftMQ or RocketMQ 5 cluster.")]
 #[command(version = proto::build_info::version_text())]
-pub struct Invocation {
+struct Invocation {
     /// Print JSON instead of tables.
     #[arg(long, global = true)]
     json: bool,
@@ -52,7 +49,7 @@ pub struct Invocation {
 }
 
 #[derive(Debug, Subcommand)]
-pub enum Command {
+enum Command {
     /// Sends messages.
     Produce {
         #[command(flatten)]
@@ -115,17 +112,17 @@ pub async fn main() -> ExitCode {
 
 impl Invocation {
     /// Parses this process's arguments. Prints an error and exits if they are invalid.
-    pub fn of_process() -> Self {
+    fn of_process() -> Self {
         Self::try_parse().unwrap_or_else(|error| terminal::exit_with_clap_error(&error))
     }
 
     /// Whether the output is JSON.
-    pub fn as_json(&self) -> bool {
+    fn as_json(&self) -> bool {
         self.json
     }
 
     /// Runs the command.
-    pub async fn run(self) -> Result<Report> {
+    async fn run(self) -> Result<Report> {
         run_with(self.command, &self.security.connector()?, self.json).await
     }
 }

@@ -2,7 +2,10 @@
 
 use std::{error::Error as StdError, io, process::ExitCode};
 
-use proto::{admin, hop, legacy::refusal::Cause};
+use proto::{
+    admin::{self, error::Cause},
+    hop,
+};
 use thiserror::Error;
 use tonic::{Code, Status};
 
@@ -43,7 +46,7 @@ impl Failure {
             (_, Some(hop::Outcome::NotDone)) => Self::NotDone(text),
             (_, Some(hop::Outcome::Unknown)) => Self::Unknown(text),
             (Code::Unimplemented, None) => Self::Rejected(format!(
-                "{address} does not serve this; name a NameServer or a broker's client port"
+                "{address} does not serve this; name a NameServer or a broker's client port, of RaftMQ 0.1.5 or later"
             )),
             (
                 Code::InvalidArgument
@@ -64,16 +67,49 @@ impl Failure {
         reason
     }
 
-    pub(crate) fn is_refusal(&self, cause: Cause<'_>) -> bool {
-        matches!(self, Self::Rejected(reason) if cause.is_in(reason))
-    }
-
     /// The same failure of a request that changes nothing, whose outcome cannot be unknown.
     pub(crate) fn for_read(self) -> Self {
         match self {
             Self::Unknown(reason) => Self::NotDone(reason),
             known => known,
         }
+    }
+}
+
+/// A failure with the cause that the server has named, for a caller that acts on the cause.
+///
+/// It is no `Error`, so that it cannot reach [`Kind::of`], which would miss its exit code.
+#[derive(Debug)]
+pub(crate) struct CausedFailure {
+    pub(crate) failure: Failure,
+    cause: Cause,
+}
+
+impl CausedFailure {
+    /// Converts the optional error of a response.
+    pub(crate) fn of(error: Option<admin::Error>) -> Result<(), Self> {
+        let cause = error.as_ref().map_or(Cause::Unspecified, admin::Error::cause);
+        Failure::of(error).map_err(|failure| Self { failure, cause })
+    }
+
+    pub(crate) fn is_rejected(&self, cause: Cause) -> bool {
+        self.cause == cause && matches!(self.failure, Failure::Rejected(_))
+    }
+
+    pub(crate) fn is_not_done(&self, cause: Cause) -> bool {
+        self.cause == cause && matches!(self.failure, Failure::NotDone(_))
+    }
+}
+
+impl From<Failure> for CausedFailure {
+    fn from(failure: Failure) -> Self {
+        Self { failure, cause: Cause::Unspecified }
+    }
+}
+
+impl From<CausedFailure> for Failure {
+    fn from(caused: CausedFailure) -> Self {
+        caused.failure
     }
 }
 
@@ -139,6 +175,20 @@ mod tests {
     #[test]
     fn an_answer_without_an_error_is_no_failure() {
         assert!(Failure::of(None).is_ok());
+    }
+
+    #[test]
+    fn a_cause_counts_only_if_it_is_named_and_the_outcome_is_known() {
+        use admin::error::Fate;
+        let user_exists = |fate: Fate, cause: Cause| {
+            let message = "the user exists".into();
+            let error = admin::Error { fate: fate.into(), message, cause: cause.into() };
+            CausedFailure::of(Some(error)).unwrap_err().is_rejected(Cause::UserExists)
+        };
+
+        assert!(user_exists(Fate::Rejected, Cause::UserExists));
+        assert!(!user_exists(Fate::Rejected, Cause::Unspecified));
+        assert!(!user_exists(Fate::Unknown, Cause::UserExists));
     }
 
     #[test]

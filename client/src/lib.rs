@@ -51,7 +51,6 @@
 mod address;
 mod background;
 mod client;
-mod compat;
 mod compression;
 mod config;
 mod consumer;
@@ -73,7 +72,6 @@ mod startup;
 mod tls;
 mod topology;
 
-pub use compat::*;
 pub use config::ClientConfig;
 pub use consumer::{
     ConsumeResult, DedupStatus, DedupStore, FileOffsets, Idempotent, InitialOffset, LiteOffset,

@@ -14,5 +14,3 @@ mod verdict;
 pub use checker::check;
 pub use history::{Action, Error, Event, History, Message, Outcome, Position, Queue};
 pub use verdict::{Anomaly, Verdict};
-
-pub use crate::compat::accounting::*;

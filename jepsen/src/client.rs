@@ -23,5 +23,3 @@ pub use rpc::Rpc;
 pub use settings::puller;
 pub use users::PROBED_TOPIC;
 pub use wire::{SharedState, Wire, wire_resolution};
-
-pub use crate::compat::client::*;

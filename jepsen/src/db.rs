@@ -16,5 +16,3 @@ pub use disk::Disk;
 pub use member::Member;
 pub use memory::Memory;
 pub use torn::{COMMAND as TORN_DISK, Torn, serve as serve_torn_disk};
-
-pub use crate::compat::db::*;

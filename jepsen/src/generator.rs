@@ -31,8 +31,6 @@ pub use reader::Reader;
 pub use tenant::Tenant;
 pub use transactions::{Ledger, TransactionChecks, TransactionProducer};
 
-pub use crate::compat::generator::*;
-
 use crate::history::{Call, Key, Message, Outcome, Resolution};
 
 const MS: u64 = 1_000_000;

@@ -37,7 +37,6 @@ pub use response::{Delivery, Entry, Response};
 pub use writer::Writer;
 
 pub use crate::accounting::Message;
-pub use crate::compat::history::*;
 
 /// The prefix of topics whose message groups are lite topics.
 pub(crate) const LITE: &str = "lite";

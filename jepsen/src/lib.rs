@@ -21,7 +21,6 @@ pub mod class;
 #[cfg(feature = "suite")]
 pub mod cli;
 pub mod client;
-mod compat;
 pub mod db;
 pub mod exit;
 #[cfg(feature = "suite")]
@@ -50,7 +49,3 @@ pub mod shrink;
 pub use accounting::{
     Action, Anomaly, Error, Event, History, Message, Outcome, Position, Queue, Verdict, check,
 };
-pub use compat::accounting::*;
-#[cfg(feature = "suite")]
-#[doc(hidden)]
-pub use compat::judge;

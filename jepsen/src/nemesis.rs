@@ -52,7 +52,6 @@ pub use proofs::proofs;
 pub use scenario::{PREFIX as SCENARIO, RETENTION, Scenario, play};
 pub use schedule::{Schedule, Step};
 
-pub use crate::compat::nemesis::*;
 pub(crate) use transfer::transfer_to;
 
 /// The resources with which faults are injected.

@@ -32,7 +32,6 @@ pub use scratch::{scratch, stale};
 pub use session::run;
 pub use store::directory;
 
-pub use crate::compat::run::*;
 pub(crate) use worker::perform_once;
 
 /// Prints a progress message.

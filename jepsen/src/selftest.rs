@@ -15,5 +15,3 @@ pub use run::run;
 pub use simulated::Found;
 pub use summary::{Outcome, Report, SeedResult};
 pub use table::{CASES, Case, FAST, SIMULATED, Setup, Simulated};
-
-pub use crate::compat::selftest::*;

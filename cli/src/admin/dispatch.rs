@@ -16,7 +16,7 @@ pub(super) struct Context<'a> {
     pub(super) secret_file: Option<&'a Path>,
     pub(super) as_json: bool,
     /// `None`: unsigned and in plaintext.
-    pub(super) security: Option<&'a SecurityArgs>,
+    pub(super) security: &'a SecurityArgs,
     /// The cluster that the command is limited to.
     pub(super) cluster: Option<&'a str>,
     pub(super) names: Names,

@@ -29,13 +29,13 @@ pub async fn main() -> ExitCode {
 
 /// A parsed command line.
 #[derive(Debug)]
-pub struct Invocation {
+struct Invocation {
     matches: ArgMatches,
 }
 
 impl Invocation {
     /// Parses this process's arguments. Prints an error and exits if they are invalid.
-    pub fn of_process() -> Self {
+    fn of_process() -> Self {
         let matches = parse(std::env::args_os().collect())
             .unwrap_or_else(|error| exit_with_usage_error(&error));
         if let Err(error) = Args::from_arg_matches(&matches) {
@@ -45,19 +45,19 @@ impl Invocation {
     }
 
     /// Whether the output is JSON.
-    pub fn as_json(&self) -> bool {
+    fn as_json(&self) -> bool {
         self.matches.get_flag("json")
     }
 
     /// The interval of `--watch`, if it is given.
-    pub fn watch(&self) -> Option<Duration> {
+    fn watch(&self) -> Option<Duration> {
         let (_, of_command) = self.matches.subcommand()?;
         let seconds = of_command.try_get_one::<u64>(WATCH).ok().flatten()?;
         Some(Duration::from_secs(*seconds))
     }
 
     /// Runs the command once.
-    pub async fn run(&self) -> Result<Report> {
+    async fn run(&self) -> Result<Report> {
         let mut args = Args::from_arg_matches(&self.matches)?;
         profiles::apply(&mut args, &self.matches)?;
 
@@ -71,7 +71,7 @@ impl Invocation {
                 namesrv: &args.namesrv,
                 secret_file: args.secret_file.as_deref(),
                 as_json: args.json,
-                security: Some(&args.security),
+                security: &args.security,
                 cluster: self.cluster(),
                 names: Names::of(&self.matches),
             };

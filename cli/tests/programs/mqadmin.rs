@@ -5,6 +5,11 @@ use serde_json::Value;
 
 use crate::mocks::admin::{Cluster, mqadmin, stderr, stdout};
 
+/// The first broker group that the first change of a topic names.
+fn first_host(cluster: &Cluster) -> admin::TopicHost {
+    cluster.fake.0.lock().unwrap().altered[0].topic.as_ref().unwrap().hosts[0].clone()
+}
+
 #[test]
 fn a_topic_is_created_and_listed() {
     let cluster = Cluster::start();
@@ -12,9 +17,8 @@ fn a_topic_is_created_and_listed() {
         cluster.mqadmin("updateTopic -t orders -c DefaultCluster -r 4 -w 4 -a +message.type=FIFO");
     assert!(made.status.success(), "{}", stderr(&made));
     assert!(stdout(&made).contains("topic orders created"), "{}", stdout(&made));
-    let asked = cluster.fake.0.lock().unwrap().topic_requests[0].clone();
-    assert_eq!(asked.broker_names, ["broker-a"]);
-    assert_eq!(asked.config.unwrap().queues, 4);
+    let host = first_host(&cluster);
+    assert_eq!((host.broker_name.as_str(), host.write_queues), ("broker-a", Some(4)));
 
     let list = cluster.json("topicList");
     assert_eq!(list["topics"][0]["name"], "orders");
@@ -55,22 +59,14 @@ fn topics_and_groups_are_deleted_and_quotas_set() {
         Change::DeleteTopic("orders".into()),
         Change::DeleteGroup("audit".into()),
         Change::PutQuota(quota),
-        Change::PutRetention(admin::Retention {
-            topic: "orders".into(),
-            ms: 9,
-            bytes: 0,
-            version: 0,
-        }),
-        Change::SwitchGroup(admin::SwitchGroup {
-            group: "audit".into(),
-            enabled: false,
-            version: 0,
-        }),
         retire(false),
         retire(true),
     ];
     let asked: Vec<_> = asked.into_iter().map(|request| request.change.unwrap()).collect();
     assert_eq!(asked, expected);
+    let altered = cluster.fake.0.lock().unwrap().altered.clone();
+    assert_eq!(altered[0].topic.as_ref().unwrap().retention_ms, Some(9));
+    assert_eq!(altered[1].group.as_ref().unwrap().enabled, Some(false));
     assert_eq!(cluster.json("quotaList")["quotas"][0]["messages_per_second"], 5);
     let elsewhere = cluster.mqadmin("deleteTopic -t orders -c Nowhere");
     assert_eq!(elsewhere.status.code(), Some(1));
@@ -88,25 +84,23 @@ fn topics_and_groups_are_deleted_and_quotas_set() {
 }
 
 #[test]
-fn a_server_of_an_earlier_release_refuses_a_dry_run() {
+fn a_call_that_the_server_lacks_is_an_error() {
     let cluster = Cluster::start();
     cluster.json("updateTopic -t orders");
 
-    for command in ["updateTopic -t orders -w 2 --dryRun", "deleteTopic -t orders --dryRun --yes"] {
-        let refused = cluster.mqadmin(command);
-        assert_eq!(refused.status.code(), Some(1), "{command}");
-        assert!(stderr(&refused).contains("earlier release"), "{command}: {}", stderr(&refused));
-    }
+    let refused = cluster.mqadmin("deleteTopic -t orders --dryRun --yes");
+    assert_eq!(refused.status.code(), Some(1));
+    assert!(stderr(&refused).contains("does not serve this"), "{}", stderr(&refused));
 
     let state = cluster.fake.0.lock().unwrap();
-    assert!(state.topic_requests.len() == 1 && state.changed.is_empty(), "{state:?}");
+    assert!(state.altered.len() == 1 && state.changed.is_empty(), "{state:?}");
 }
 
 #[test]
 fn a_broker_may_be_named_by_the_address_of_a_replica() {
     let cluster = Cluster::start();
     assert!(cluster.mqadmin("updateTopic -t orders -b 127.0.0.1:8083").status.success());
-    assert_eq!(cluster.fake.0.lock().unwrap().topic_requests[0].broker_names, ["broker-a"]);
+    assert_eq!(first_host(&cluster).broker_name, "broker-a");
     let unknown = cluster.mqadmin("updateTopic -t orders -b broker-z");
     assert_eq!(unknown.status.code(), Some(1));
     assert!(stderr(&unknown).contains("broker-a"), "{}", stderr(&unknown));
@@ -171,7 +165,8 @@ fn a_consumer_group_is_put_and_its_progress_shown() {
     let cluster = Cluster::start();
     let put = "updateSubGroup -g billing -c DefaultCluster -s true -o true -m false -d false";
     assert!(cluster.json(put)["fifo"].as_bool().unwrap());
-    assert!(cluster.fake.0.lock().unwrap().group_options[0].broadcast_disabled);
+    let change = cluster.fake.0.lock().unwrap().altered[0].group.clone().unwrap();
+    assert_eq!(change.broadcast_disabled, Some(true));
     assert_eq!(cluster.json("consumerProgress -g billing")["lag"], 5);
     assert_eq!(cluster.json("consumerProgress")["groups"][0]["group"], "billing");
 }
@@ -325,10 +320,11 @@ fn a_broker_is_closed_for_what_other_brokers_take_too() {
     ];
     cluster.fake.0.lock().unwrap().topics.clone_from(&topics);
     let asked = || {
-        let asked = std::mem::take(&mut cluster.fake.0.lock().unwrap().topic_requests);
-        let one = |request: admin::PutTopicRequest| {
-            let config = request.config.unwrap();
-            (config.topic, config.queues, request.broker_names.join(","))
+        let asked = std::mem::take(&mut cluster.fake.0.lock().unwrap().altered);
+        let one = |request: admin::AlterSpecRequest| {
+            let change = request.topic.unwrap();
+            let [host] = &change.hosts[..] else { panic!("{change:?}") };
+            (change.topic.clone(), host.write_queues.unwrap(), host.broker_name.clone())
         };
         asked.into_iter().map(one).collect::<Vec<_>>()
     };

@@ -143,7 +143,7 @@ async fn details(ctx: &RequestContext) -> Result<Value, Problem> {
         ctx.api.check_operator_secret(),
     );
     let group = topic.strip_prefix(DEAD_LETTER_PREFIX);
-    // Only a dead letter's page needs these details, which a leader of release 0.1.0 refuses.
+    // Only a dead letter's page needs these details.
     let browsed = if group.is_some() { ctx.or_report(browsed) } else { browsed.ok().flatten() };
 
     let message = stored.message.clone().unwrap_or_default();

@@ -74,7 +74,6 @@ pub(super) async fn read_page(
     ctx: &RequestContext,
     request: BrowseMessagesRequest,
 ) -> Result<BrowseMessagesResponse, Problem> {
-    // Brokers of an earlier release have only this call.
     if !ctx.params.has("sql") {
         return ctx.api.call(request).await;
     }

@@ -95,7 +95,6 @@ impl Rpc {
     }
 
     /// Claims to be the official client of another language, such as `GOLANG`.
-    #[doc(hidden)]
     #[must_use]
     pub fn in_language(self, language: &'static str) -> Self {
         Self { language, ..self }

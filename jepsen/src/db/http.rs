@@ -1,21 +1,32 @@
 //! Reads a node's HTTP endpoints, with a timeout for nodes that hang.
 
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::Duration;
 use std::{panic, thread};
 
 use anyhow::{Context, Result, ensure};
-use bytes::Bytes;
-use http_body_util::{BodyExt, Empty};
-use hyper::client::conn::http1;
-use hyper::{Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use reqwest::{Client, StatusCode, redirect};
 use tokio::time::timeout;
 
-/// For each of connecting, the response's head and its body. A node that takes longer is paused or
-/// overloaded.
+/// For each of the response's head and its body. A node that takes longer is paused or overloaded.
 const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// It keeps no connection, because nodes restart and each call has a runtime of its own.
+static CLIENT: LazyLock<Client> = LazyLock::new(|| {
+    // reqwest needs a provider even for plain HTTP. One that is installed already serves as well.
+    #[expect(deprecated, reason = "the other provider is a second cryptography library to compile")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
+
+    Client::builder()
+        .no_proxy()
+        .pool_max_idle_per_host(0)
+        .redirect(redirect::Policy::none())
+        // The system's certificates are slow to load, and may be missing.
+        .tls_certs_only([])
+        .build()
+        .expect("the client's settings are valid")
+});
 
 /// The body of `GET path`; any status but 200 is an error. Blocks for at most a few seconds.
 pub fn get(address: SocketAddr, path: &str) -> Result<String> {
@@ -39,31 +50,19 @@ pub fn samples(metrics: &str) -> impl Iterator<Item = (&str, f64)> {
 
 fn get_on_new_runtime(address: SocketAddr, path: &str) -> Result<String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let request = CLIENT.get(format!("http://{address}{path}"));
+
     runtime.block_on(async {
-        let stream = within_timeout(TcpStream::connect(address)).await.context("connect")?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-        let request = Request::get(path)
-            .header(header::HOST, address.to_string())
-            .header(header::CONNECTION, "close")
-            .body(Empty::<Bytes>::new())?;
-        let response = within_timeout(sender.send_request(request)).await;
-        let (head, body) = response.context("read the response")?.into_parts();
-        let body = within_timeout(body.collect()).await.context("read the body")?.to_bytes();
-        let body = String::from_utf8_lossy(&body).into_owned();
-        ensure!(
-            head.status == StatusCode::OK,
-            "{path}: {:?} {}: {body}",
-            head.version,
-            head.status
-        );
+        let response = within_timeout(request.send()).await.context("read the response")?;
+        let version = response.version();
+        let status = response.status();
+
+        let body = within_timeout(response.text()).await.context("read the body")?;
+        ensure!(status == StatusCode::OK, "{path}: {version:?} {status}: {body}");
         Ok(body)
     })
 }
 
-async fn within_timeout<T, E>(step: impl Future<Output = Result<T, E>>) -> Result<T>
-where
-    anyhow::Error: From<E>,
-{
+async fn within_timeout<T>(step: impl Future<Output = reqwest::Result<T>>) -> Result<T> {
     timeout(TIMEOUT, step).await.context("timed out")?.map_err(Into::into)
 }

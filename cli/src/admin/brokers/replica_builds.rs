@@ -10,7 +10,6 @@ use proto::{
     differences,
 };
 use serde_json::{Value, json};
-use tonic::{Code, Status};
 
 use super::unreached;
 use crate::{admin::session::Session, failure::Failure};
@@ -30,12 +29,7 @@ impl Default for Comparisons {
 impl Comparisons {
     pub(super) async fn fetch(session: &Session) -> Self {
         let response = session.call(DescribeReplicasRequest::default(), |mut c, r| async move {
-            c.describe_replicas(r).await.map_err(|status| match status.code() {
-                Code::Unimplemented => {
-                    Status::failed_precondition("it runs a release before 0.1.3")
-                }
-                _ => status,
-            })
+            c.describe_replicas(r).await
         });
         let groups = response
             .await

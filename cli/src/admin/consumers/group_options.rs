@@ -7,18 +7,14 @@ use proto::{
 
 use serde_json::Value;
 
-use crate::{
-    admin::session::{Session, if_served},
-    failure::Failure,
-};
+use crate::{admin::session::Session, failure::Failure};
 
-/// The options of one group, or of all if `group` is empty. Earlier releases have none.
+/// The options of one group, or of all if `group` is empty.
 pub(crate) async fn list(session: &Session, group: &str) -> Result<Vec<GroupOptions>, Failure> {
     let mut request = ListGroupOptionsRequest::default();
     group.clone_into(&mut request.group);
-    let listed =
-        session.call(request, |mut c, r| async move { if_served(c.list_group_options(r).await) });
-    let listed = listed.await?.unwrap_or_default();
+    let listed = session.call(request, |mut c, r| async move { c.list_group_options(r).await });
+    let listed = listed.await?;
     Failure::of(listed.error)?;
     Ok(listed.options)
 }

@@ -12,10 +12,7 @@ use proto::{
 use serde_json::{Value, json};
 
 use crate::{
-    admin::{
-        session::{Session, if_served},
-        ui::confirmation::Confirmation,
-    },
+    admin::{session::Session, ui::confirmation::Confirmation},
     failure::Failure,
     output::{Report, Rows},
 };
@@ -120,14 +117,8 @@ async fn list(
         topic: topic.map(Topic::to_string).unwrap_or_default(),
         group: group.map(ConsumerGroup::to_string).unwrap_or_default(),
     };
-    let call =
-        session.call(request, |mut c, r| async move { if_served(c.list_handovers(r).await) });
-    let Some(mut listed) = call.await? else {
-        return Err(Failure::Rejected(format!(
-            "{} runs an earlier release, without hand-overs",
-            session.address()
-        )));
-    };
+    let call = session.call(request, |mut c, r| async move { c.list_handovers(r).await });
+    let mut listed = call.await?;
     let ListHandoversResponse { held, backlogs, error, .. } = &mut listed;
     backlogs.retain(|backlog| held.iter().any(|queue| waits_for(queue, backlog)));
     held.retain(|queue| {

@@ -10,23 +10,15 @@ pub(super) struct Obstacles {
     group: ConsumerGroup,
     /// Each with its broker group, by kind and topic.
     found: Vec<(String, Obstacle)>,
-    /// The broker groups whose leaders run a release without diagnoses.
-    unknown: Vec<String>,
 }
 
 impl Obstacles {
     pub(super) fn of(group: &ConsumerGroup, parts: &[GroupStats], topic: Option<&str>) -> Self {
         let mut found = Vec::new();
-        let mut unknown = Vec::new();
         for part in parts {
             let broker = &part.broker_name;
-            let Some(diagnosis) = &part.diagnosis else {
-                unknown.push(broker.clone());
-                continue;
-            };
-            found.extend(
-                diagnosis.obstacles.iter().map(|obstacle| (broker.clone(), obstacle.clone())),
-            );
+            let obstacles = part.diagnosis.iter().flat_map(|diagnosis| &diagnosis.obstacles);
+            found.extend(obstacles.map(|obstacle| (broker.clone(), obstacle.clone())));
         }
 
         let is_wanted = |named: &str| named.is_empty() || topic.is_none_or(|topic| topic == named);
@@ -34,7 +26,7 @@ impl Obstacles {
         found.sort_by_key(|(broker, obstacle)| {
             (obstacle.kind, obstacle.topic.clone(), broker.clone())
         });
-        Self { group: group.clone(), found, unknown }
+        Self { group: group.clone(), found }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -78,13 +70,6 @@ impl Obstacles {
             };
             lines.push(format!("  {}: {}{more}", place(broker, first), escaped(&reason)));
             lines.push(format!("    remedy: {}", escaped(&remedy)));
-        }
-
-        if !self.unknown.is_empty() {
-            let brokers = self.unknown.join(", ");
-            lines.push(format!(
-                "warning: obstacles on {brokers} are unknown: it runs an earlier release"
-            ));
         }
         lines
     }

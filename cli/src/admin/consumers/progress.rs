@@ -12,7 +12,7 @@ use super::connections::{connections, is_producer};
 use super::consumer_group::{find, groups, lag, queues};
 use super::obstacles::Obstacles;
 use super::rollouts::{self, Rollout};
-use crate::admin::session::{Session, if_served};
+use crate::admin::session::Session;
 use crate::admin::topics::lookup;
 use crate::admin::ui::time::{format_time, heading};
 use crate::failure::Failure;
@@ -190,13 +190,13 @@ pub(in crate::admin) async fn has_obstacles(session: &Session, group: &ConsumerG
     !Obstacles::of(group, &parts, None).is_empty()
 }
 
-/// The consumer group on each broker group. An earlier release has none.
+/// The consumer group on each broker group.
 async fn group_stats(session: &Session, group: &ConsumerGroup) -> Result<Vec<GroupStats>, Failure> {
     let request =
         ListStatsRequest { group: group.to_string(), with_groups: true, ..Default::default() };
 
-    let call = session.call(request, |mut c, r| async move { if_served(c.list_stats(r).await) });
-    let stats = call.await?.unwrap_or_default();
+    let call = session.call(request, |mut c, r| async move { c.list_stats(r).await });
+    let stats = call.await?;
     Failure::of(stats.error)?;
     Ok(stats.groups)
 }

@@ -6,10 +6,7 @@ use proto::admin::{ResetOffsetsRequest, RetryPage, SkipRetriesRequest};
 use serde_json::json;
 
 use crate::{
-    admin::{
-        session::{Session, if_served},
-        ui::progress,
-    },
+    admin::{session::Session, ui::progress},
     failure::Failure,
     output::Report,
 };
@@ -25,8 +22,6 @@ pub(super) struct Found {
     pub(super) count: u64,
     /// The search has ended early, so there may be more.
     is_partial: bool,
-    /// A broker group whose feature level is too low to skip retries.
-    too_old: Option<String>,
 }
 
 /// The retries of one consumer group in the topic and the broker groups of a reset.
@@ -41,15 +36,9 @@ impl Retries<'_> {
         self.search(true, MAX_UNASKED_PAGES).await
     }
 
-    /// Counts them, and fails unless they can all be skipped.
+    /// Counts all that a skip would reach.
     pub(super) async fn preview_skip(&self) -> Result<Found, Failure> {
-        let found = self.search(true, MAX_PAGES).await?;
-        match &found.too_old {
-            None => Ok(found),
-            Some(broker) => Err(Failure::Rejected(format!(
-                "--skipRetries needs feature level 11; upgrade all replicas of {broker}"
-            ))),
-        }
+        self.search(true, MAX_PAGES).await
     }
 
     pub(super) async fn skip(&self) -> Result<Found, Failure> {
@@ -71,9 +60,6 @@ impl Retries<'_> {
             let Some(request) = requests.pop_front() else { break };
             for page in self.call(request.clone()).await? {
                 found.count += page.waiting + page.due;
-                if !page.can_skip {
-                    found.too_old = Some(page.broker_name.clone());
-                }
                 if page.next.is_some() {
                     let mut next = request.clone();
                     next.broker_name = page.broker_name;
@@ -90,16 +76,8 @@ impl Retries<'_> {
     }
 
     async fn call(&self, request: SkipRetriesRequest) -> Result<Vec<RetryPage>, Failure> {
-        let call = self
-            .session
-            .call(request, |mut c, r| async move { if_served(c.skip_retries(r).await) });
-        let Some(response) = call.await? else {
-            let address = self.session.address();
-            return Err(Failure::Rejected(format!(
-                "{address} runs an earlier release, which neither counts nor skips retries"
-            )));
-        };
-
+        let call = self.session.call(request, |mut c, r| async move { c.skip_retries(r).await });
+        let response = call.await?;
         Failure::of(response.error)?;
         Ok(response.pages)
     }

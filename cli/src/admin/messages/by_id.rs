@@ -13,7 +13,7 @@ use proto::{
 use serde_json::json;
 
 use super::{
-    query::{DEFAULT_LIMIT, INCOMPLETE, ReadOptions, TimeRange, details, query},
+    query::{DEFAULT_LIMIT, INCOMPLETE, ReadOptions, TimeRange, details, query_with_cause},
     tier_search::Found,
     timeline::{MAX_CONCURRENT_QUERIES, Timelines},
 };
@@ -93,7 +93,7 @@ impl ById {
 
         let mut results = Vec::new();
         for chunk in topics.chunks(MAX_CONCURRENT_QUERIES) {
-            let queries = chunk.iter().map(|topic| query(session, self.request(topic)));
+            let queries = chunk.iter().map(|topic| query_with_cause(session, self.request(topic)));
             for (topic, response) in chunk.iter().zip(join_all(queries).await) {
                 match Found::of(response) {
                     Ok(found) => results.push((topic, found)),

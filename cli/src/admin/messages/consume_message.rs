@@ -10,15 +10,15 @@ use clap::Args;
 use proto::trace::TOOL_CLIENT_PREFIX;
 use proto::{
     ConsumerGroup, TagFilter, Topic,
+    admin::error::Cause,
     admin::{QueryMessagesRequest, QueuePlace, query_messages_request::By},
-    legacy::refusal::Cause,
 };
 use raftmq_client::{
     ClientConfig, FilterExpression, InitialOffset, MessageQueue, MessageView, PullConsumer,
 };
 use serde_json::{Value, json};
 
-use super::{body, query::query, send_message};
+use super::{body, query::query_with_cause, send_message};
 use crate::{
     admin::{session::Session, topics::route, ui::time::TimeArg},
     failure::Failure,
@@ -189,10 +189,8 @@ impl Consume {
                 by: Some(By::Place(place)),
                 ..Default::default()
             };
-            awaits |= match query(session, request).await {
-                Err(Failure::NotDone(why)) if Cause::TieredStorage.is_in(&why) => {
-                    bail!(Failure::NotDone(why))
-                }
+            awaits |= match query_with_cause(session, request).await {
+                Err(caused) if caused.is_not_done(Cause::TieredStorage) => bail!(caused.failure),
                 // A consumer need not have the right to query.
                 Err(_) => break,
                 Ok(response) => response.messages.iter().any(|message| message.log_offset == 0),

@@ -4,11 +4,7 @@ use proto::admin::{PendingMessage, ReadPendingRequest};
 use serde_json::{Value, json};
 
 use super::body;
-use crate::{
-    admin::session::{Session, if_served},
-    failure::Failure,
-    terminal,
-};
+use crate::{admin::session::Session, failure::Failure, terminal};
 
 /// Bytes of each body in a listing of several messages.
 pub(super) const LISTED_BYTES: u32 = 4096;
@@ -28,9 +24,8 @@ pub(super) async fn read(
     while messages.len() < count {
         request.transaction_ids = ids.iter().take(BATCH).cloned().collect();
         request.timers = timers.iter().take(BATCH).copied().collect();
-        let call = session
-            .call(request.clone(), |mut c, r| async move { if_served(c.read_pending(r).await) });
-        let read = call.await.map(Option::unwrap_or_default);
+        let call = session.call(request.clone(), |mut c, r| async move { c.read_pending(r).await });
+        let read = call.await;
         match read.and_then(|read| Failure::of(read.error).map(|()| read.messages)) {
             Ok(read) if read.is_empty() => break,
             Ok(read) => {

@@ -4,8 +4,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use proto::{
     ConsumerGroup, Topic,
-    admin::{PurgeMessagesRequest, PurgeMessagesResponse},
-    legacy::refusal::Cause,
+    admin::{PurgeMessagesRequest, PurgeMessagesResponse, error::Cause},
 };
 use serde_json::json;
 
@@ -20,7 +19,7 @@ use crate::{
             time::{TimeArg, format_time_with_zone},
         },
     },
-    failure::Failure,
+    failure::{CausedFailure, Failure},
     output::Report,
 };
 
@@ -58,7 +57,11 @@ struct Options {
 
 impl Purge {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let report = self.options.purge(session, &self.topic, self.end).await?;
+        let request = count_request(&self.topic, self.end);
+        let mut counted = call(session, request.clone()).await?;
+        Failure::of(counted.error.take())?;
+
+        let report = self.options.purge(session, request, counted).await?;
         if self.options.dry_run {
             return Ok(report);
         }
@@ -69,31 +72,34 @@ impl Purge {
 impl Discard {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let topic = dead_letter_topic(&self.group);
-        // The topic is created with the first dead letter.
-        let is_absent = |failure: &Failure| failure.is_refusal(Cause::TopicNotFound(&topic));
+        let request = count_request(&topic, self.end);
+        let mut counted = call(session, request.clone()).await?;
 
-        match self.options.purge(session, &topic, self.end).await {
-            // A failure after the first step has a context, and may have deleted messages.
-            Err(error)
-                if error.chain().count() == 1 && error.downcast_ref().is_some_and(is_absent) =>
-            {
+        match CausedFailure::of(counted.error.take()) {
+            Ok(()) => self.options.purge(session, request, counted).await,
+            // The topic is created with the first dead letter.
+            Err(caused) if caused.is_rejected(Cause::TopicNotFound) => {
                 let json = json!({ "topic": topic.as_str(), "messages": 0, "unread": 0 });
                 Ok(Report::new(json).line(format!("{} has no dead letters", self.group)))
             }
-            result => result,
+            Err(caused) => Err(caused.failure.into()),
         }
     }
 }
 
+fn count_request(topic: &Topic, end: TimeArg) -> PurgeMessagesRequest {
+    PurgeMessagesRequest { topic: topic.to_string(), before_ms: end.timestamp().0, dry_run: true }
+}
+
 impl Options {
-    async fn purge(&self, session: &Session, topic: &Topic, end: TimeArg) -> Result<Report> {
-        let request = PurgeMessagesRequest {
-            topic: topic.to_string(),
-            before_ms: end.timestamp().0,
-            dry_run: true,
-        };
-        let counted = call(session, request.clone()).await?;
-        Failure::of(counted.error)?;
+    /// `counted` is the response to `request`, which is a dry run.
+    async fn purge(
+        &self,
+        session: &Session,
+        request: PurgeMessagesRequest,
+        counted: PurgeMessagesResponse,
+    ) -> Result<Report> {
+        let topic = &request.topic;
         let what = |messages: u64, unread: u64| {
             let unread = if unread > 0 { format!(" ({unread} unread)") } else { String::new() };
             let before = format_time_with_zone(request.before_ms);

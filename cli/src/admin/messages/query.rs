@@ -9,7 +9,6 @@ use proto::{
         QueuePlace, ScanMessagesRequest, StoredMessage,
         query_messages_request::{By, Reading},
     },
-    legacy::refusal::Cause,
 };
 use serde_json::{Value, json};
 
@@ -28,7 +27,7 @@ use crate::{
             time::{TimeArg, format_time, heading},
         },
     },
-    failure::Failure,
+    failure::{CausedFailure, Failure},
     output::{Report, Rows},
 };
 
@@ -178,7 +177,7 @@ pub struct ByKey {
 impl ByKey {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let request = self.range.request(&self.topic, By::Key(self.key));
-        let mut found = Found::of(query(session, request.clone()).await)?;
+        let mut found = Found::of(query_with_cause(session, request.clone()).await)?;
         found.complete(session, &request, request.max.max(1) as usize).await;
         let Found { response, problem } = found;
         let advice = if response.messages.len() < request.max as usize {
@@ -253,12 +252,7 @@ impl Print {
             found.truncated && found.messages.len() < request.max as usize
         };
         if may_scan && (needs_scan || is_short(&found)) {
-            found = match self.scan(session, &request).await {
-                Err(failure) if failure.is_refusal(Cause::EarlierRelease) && self.sql.is_none() => {
-                    self.query(session, &request).await?
-                }
-                scanned => scanned?,
-            };
+            found = self.scan(session, &request).await?;
         }
         let advice = if is_short(&found) { "narrow the time" } else { RAISE_LIMIT };
         Ok(list(&found, self.body, advice))
@@ -336,13 +330,20 @@ impl Print {
     }
 }
 
-pub(crate) async fn query(
+async fn query(
     session: &Session,
     request: QueryMessagesRequest,
 ) -> Result<QueryMessagesResponse, Failure> {
+    Ok(query_with_cause(session, request).await?)
+}
+
+pub(super) async fn query_with_cause(
+    session: &Session,
+    request: QueryMessagesRequest,
+) -> Result<QueryMessagesResponse, CausedFailure> {
     let response =
         session.call(request, |mut c, r| async move { c.query_messages(r).await }).await?;
-    Failure::of(response.error.clone())?;
+    CausedFailure::of(response.error.clone())?;
     Ok(response)
 }
 

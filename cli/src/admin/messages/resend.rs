@@ -11,7 +11,7 @@ use proto::{
 };
 use serde_json::json;
 
-use super::{query::query, scan::dead_letter_topic, tier_search::Found};
+use super::{query::query_with_cause, scan::dead_letter_topic, tier_search::Found};
 use crate::{admin::session::Session, failure::Failure, output::Report};
 
 #[derive(Debug, Args)]
@@ -86,7 +86,7 @@ impl Resend {
             by: Some(self.id.clone().map_or(By::Place(place), By::MessageId)),
             ..Default::default()
         };
-        let mut found = Found::of(query(session, request.clone()).await)?;
+        let mut found = Found::of(query_with_cause(session, request.clone()).await)?;
         if self.id.is_some() {
             found.complete(session, &request, 1).await;
         }

@@ -3,17 +3,19 @@
 use anyhow::Result;
 use proto::{
     BrokerName, ConsumerGroup, Topic,
-    admin::{BrowseMessagesRequest, BrowsedMessage, ScanMessagesRequest, ScanMessagesResponse},
+    admin::{
+        BrowseMessagesRequest, BrowsedMessage, ScanMessagesRequest, ScanMessagesResponse,
+        error::Cause,
+    },
     filter::Expression,
-    legacy::refusal::Cause,
 };
 
 use crate::{
     admin::{
-        session::{Session, if_served, retry::with_retries},
+        session::{Session, retry::with_retries},
         topics::queue_ranges,
     },
-    failure::Failure,
+    failure::{CausedFailure, Failure},
 };
 
 pub(super) fn parse_sql(text: &str) -> Result<String> {
@@ -35,8 +37,6 @@ pub(super) struct Scan<'a> {
     /// The broker groups and queues that are still to be read one by one, last first. Only for a topic
     /// with too many of them.
     queues: Vec<(String, u32)>,
-    /// Whether every page so far has told which messages are copies.
-    pub(super) marks_copies: bool,
 }
 
 impl<'a> Scan<'a> {
@@ -51,10 +51,9 @@ impl<'a> Scan<'a> {
             sql: sql.unwrap_or_default(),
             ..Default::default()
         };
-        let mut scan =
-            Self { session, request: None, template, queues: Vec::new(), marks_copies: true };
+        let mut scan = Self { session, request: None, template, queues: Vec::new() };
         match scan.bounded(query.clone()).await {
-            Err(failure) if failure.is_refusal(Cause::TooManyQueuesToScan) => {
+            Err(failure) if failure.is_rejected(Cause::TooManyQueuesToScan) => {
                 scan.queues = queues(session, &query).await?;
             }
             bounded => scan.request = bounded?,
@@ -80,7 +79,6 @@ impl<'a> Scan<'a> {
         }
         let Some(mut request) = self.request.take() else { return Ok(None) };
         let page = with_retries(|| page(self.session, request.clone())).await?;
-        self.marks_copies &= page.marks_copies;
         if page.next.is_some() {
             request.query.get_or_insert_default().before = page.next;
             self.request = Some(request);
@@ -92,13 +90,13 @@ impl<'a> Scan<'a> {
     async fn bounded(
         &self,
         mut query: BrowseMessagesRequest,
-    ) -> Result<Option<ScanMessagesRequest>, Failure> {
+    ) -> Result<Option<ScanMessagesRequest>, CausedFailure> {
         let mut newest = ScanMessagesRequest::default();
         let unfiltered = newest.query.insert(query.clone());
         unfiltered.tags.clear();
         unfiltered.key.clear();
         unfiltered.max = 1;
-        let newest = page(self.session, newest).await?;
+        let newest = page_with_cause(self.session, newest).await?;
         let first = newest
             .messages
             .first()
@@ -119,10 +117,16 @@ pub(crate) async fn page(
     session: &Session,
     request: ScanMessagesRequest,
 ) -> Result<ScanMessagesResponse, Failure> {
-    let call = session.call(request, |mut c, r| async move { if_served(c.scan_messages(r).await) });
-    let too_old = || Failure::Rejected(format!("{} {}", session.address(), Cause::EarlierRelease));
-    let mut page = call.await?.ok_or_else(too_old)?;
-    Failure::of(page.error.take()).map(|()| page)
+    Ok(page_with_cause(session, request).await?)
+}
+
+async fn page_with_cause(
+    session: &Session,
+    request: ScanMessagesRequest,
+) -> Result<ScanMessagesResponse, CausedFailure> {
+    let call = session.call(request, |mut c, r| async move { c.scan_messages(r).await });
+    let mut page = call.await?;
+    CausedFailure::of(page.error.take()).map(|()| page)
 }
 
 /// The queues and lite topics of the query that have messages, last first.

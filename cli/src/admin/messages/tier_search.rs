@@ -1,11 +1,12 @@
 //! Continues a query by id or key through all tiered objects of its time range.
 
-use proto::admin::{QueryMessagesRequest, QueryMessagesResponse, SearchTierRequest, StoredMessage};
-use proto::legacy::refusal::Cause;
+use proto::admin::{
+    QueryMessagesRequest, QueryMessagesResponse, SearchTierRequest, StoredMessage, error::Cause,
+};
 
 use crate::{
     admin::{session::Session, topics::lookup, ui::progress},
-    failure::Failure,
+    failure::{CausedFailure, Failure},
 };
 
 /// The matches of a query, and why there may be more.
@@ -17,14 +18,16 @@ pub(super) struct Found {
 
 impl Found {
     /// A failure of tiered storage leaves the search incomplete; any other ends it.
-    pub(super) fn of(result: Result<QueryMessagesResponse, Failure>) -> Result<Self, Failure> {
+    pub(super) fn of(
+        result: Result<QueryMessagesResponse, CausedFailure>,
+    ) -> Result<Self, Failure> {
         match result {
             Ok(response) => Ok(Self { response, problem: None }),
-            Err(Failure::NotDone(why)) if Cause::TieredStorage.is_in(&why) => {
+            Err(caused) if caused.is_not_done(Cause::TieredStorage) => {
                 let response = QueryMessagesResponse { truncated: true, ..Default::default() };
-                Ok(Self { response, problem: Some(why) })
+                Ok(Self { response, problem: Some(caused.failure.reason().to_owned()) })
             }
-            Err(failure) => Err(failure),
+            Err(caused) => Err(caused.failure),
         }
     }
 

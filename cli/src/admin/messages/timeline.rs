@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     admin::{
-        session::{Session, if_served},
+        session::Session,
         ui::time::{format_time, format_time_with_zone, heading},
     },
     failure::Failure,
@@ -46,8 +46,7 @@ impl Timelines {
         let mut timelines = Self::default();
         for (topic, result) in results {
             match result {
-                Ok(Some(timeline)) => timelines.found.push((topic, timeline)),
-                Ok(None) => {}
+                Ok(timeline) => timelines.found.push((topic, timeline)),
                 Err(failure) => timelines.failed.push((topic, failure.reason().to_owned())),
             }
         }
@@ -116,18 +115,16 @@ impl Timelines {
     }
 }
 
-/// `None` if the access point runs a release without traces.
 pub(super) async fn query(
     session: &Session,
     request: QueryTracesRequest,
-) -> Result<Option<QueryTracesResponse>, Failure> {
-    let call = session.call(request, |mut client, request| async move {
-        if_served(client.query_traces(request).await)
-    });
-    let Some(mut response) = call.await? else { return Ok(None) };
+) -> Result<QueryTracesResponse, Failure> {
+    let call = session
+        .call(request, |mut client, request| async move { client.query_traces(request).await });
+    let mut response = call.await?;
 
     Failure::of(response.error.take())?;
-    Ok(Some(response))
+    Ok(response)
 }
 
 fn is_shown(timeline: &QueryTracesResponse) -> bool {

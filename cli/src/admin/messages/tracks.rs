@@ -2,12 +2,10 @@
 
 use proto::admin::{
     MessageTrack, QueryTracesRequest, QueryTracesResponse, RetryTrack, StoredMessage,
-    TrackMessageRequest, TrackRetriesRequest, TrackRetriesResponse, message_track::State,
-    retry_track,
+    TrackMessageRequest, TrackRetriesRequest, message_track::State, retry_track,
 };
 use proto::trace::{self, Passage};
 use serde_json::{Value, json};
-use tonic::{Code, Response};
 
 use super::timeline;
 use crate::{
@@ -34,7 +32,7 @@ pub(super) async fn read(
     let broker_name = stored.broker_name.clone();
     let queue_id = stored.queue_id;
     let offset = stored.offset;
-    let mut retries = TrackRetriesRequest {
+    let retries = TrackRetriesRequest {
         topic: topic.clone(),
         broker_name: broker_name.clone(),
         queue_id,
@@ -43,15 +41,7 @@ pub(super) async fn read(
     let request = TrackMessageRequest { topic, broker_name, queue_id, offset };
     let found = session.call(request, |mut c, r| async move { c.track_message(r).await }).await?;
     Failure::of(found.error)?;
-    let retries = session.call(retries, |mut c, r| async move {
-        match c.track_retries(r).await {
-            // An earlier release.
-            Err(status) if status.code() == Code::Unimplemented => {
-                Ok(Response::new(TrackRetriesResponse::default()))
-            }
-            response => response,
-        }
-    });
+    let retries = session.call(retries, |mut c, r| async move { c.track_retries(r).await });
     let retries = retries.await?;
     Failure::of(retries.error)?;
 
@@ -63,7 +53,7 @@ pub(super) async fn read(
     // The offsets alone do not tell how a consumer group has passed the message.
     let mut timeline = None;
     if found.tracks.iter().any(is_passed) {
-        timeline = timeline::query(session, request).await.ok().flatten();
+        timeline = timeline::query(session, request).await.ok();
     }
 
     let timeline = timeline.unwrap_or_default();

@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use proto::admin::{MessageCount, PreviewDeletionRequest, message_count::Kind};
 
-use crate::{
-    admin::session::{Session, if_served},
-    failure::Failure,
-};
+use crate::{admin::session::Session, failure::Failure};
 
 /// Previews in flight. A leader works on one at a time.
 pub(crate) const CONCURRENCY: usize = 4;
@@ -67,12 +64,8 @@ pub(crate) async fn count(
     session: &Session,
     request: PreviewDeletionRequest,
 ) -> Result<Vec<MessageCount>, Failure> {
-    let call =
-        session.call(request, |mut c, r| async move { if_served(c.preview_deletion(r).await) });
-    let Some(response) = Box::pin(call).await? else {
-        let why = format!("{} runs an earlier release; upgrade it first", session.address());
-        return Err(Failure::Rejected(why));
-    };
+    let call = session.call(request, |mut c, r| async move { c.preview_deletion(r).await });
+    let response = Box::pin(call).await?;
     Failure::of(response.error)?;
 
     let key = |item: &MessageCount| (item.kind, item.topic.clone(), item.group.clone());

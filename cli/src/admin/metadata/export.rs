@@ -15,7 +15,7 @@ use crate::{
     admin::{
         brokers::{broker_config, quotas},
         consumers::consumer_group,
-        session::{Session, if_served},
+        session::Session,
         topics::{dedup, queue_counts, topic},
     },
     output::Report,
@@ -77,13 +77,10 @@ async fn add_deduplication(session: &Session, all: &mut Value) -> Result<()> {
 /// Adds the lite and priority attributes to the topics and groups that have any.
 async fn add_attributes(session: &Session, all: &mut Value) -> Result<()> {
     let request = ListAttributesRequest::default();
-    let listed =
-        session.call(request, |mut c, r| async move { if_served(c.list_attributes(r).await) });
-    let listed = listed.await?.unwrap_or_default();
-    // A broker group of an earlier release has none, and fails the call.
-    if let Some(error) = listed.error {
-        writeln!(io::stderr(), "warning: attributes may be missing: {}", error.message)?;
-    }
+    let listed = session.call(request, |mut c, r| async move { c.list_attributes(r).await });
+    let listed = listed.await?;
+    Failure::of(listed.error)?;
+
     for (kind, list, key) in
         [(LimitedKind::Topic, "topics", "name"), (LimitedKind::Group, "groups", "group")]
     {

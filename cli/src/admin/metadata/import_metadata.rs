@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -66,6 +66,10 @@ fn name_depth_limit(error: serde_json::Error) -> anyhow::Error {
 fn parse(text: &str) -> Result<Metadata> {
     ensure!(!text.trim().is_empty(), "the file is empty");
     ensure!(!text.contains('\0'), "the file has a NUL byte; save it as UTF-8");
+    if let Some(index) = text.lines().position(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
+        bail!("line {}: not UTF-8; save the file as UTF-8", index + 1);
+    }
+
     let file: Value = serde_json::from_str(text).map_err(name_depth_limit)?;
     match file.get("topics").or(file.get("groups")) {
         Some(_) => Metadata::of_raftmq(text),

@@ -23,7 +23,6 @@ use crate::{
     output::{Report, Rows},
 };
 
-const NOT_COMPARED: &str = "not compared";
 /// Timeout for a replica to read one segment.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -57,6 +56,7 @@ impl Verify {
         let mut rows = Rows::new(header);
         let mut brokers = Vec::new();
         let mut differences = Vec::new();
+        let mut unread_replicas = 0;
         let read = progress::counter("segments read");
         for group in &mut groups {
             // NameServers learn of a membership change later than the leader.
@@ -72,6 +72,7 @@ impl Verify {
                 nodes.map(|node| known(node.node_id).cloned().unwrap_or(node)).collect();
             group.leader_id = status.leader_id;
             let (index, replicas) = self.read(&session.operator, group, &read).await?;
+            unread_replicas += replicas.iter().filter(|replica| replica.digest.is_err()).count();
             let verdicts = compare(&replicas);
             for (replica, verdict) in replicas.iter().zip(&verdicts) {
                 let digest = match &replica.digest {
@@ -97,7 +98,8 @@ impl Verify {
         let equal = differences.is_empty();
         let json = json!({ "equal": equal, "brokers": brokers, "differences": differences });
         let report = Report::new(json).rows(rows);
-        let unread = differences.iter().all(|text| text.contains(NOT_COMPARED));
+        // A replica that could not be read counts as one difference.
+        let unread = differences.len() == unread_replicas;
         let why = if unread { "not all replicas could be compared" } else { "replicas differ" };
         Ok(if equal { report } else { report.failing(why) })
     }
@@ -180,7 +182,7 @@ fn compare(replicas: &[Replica]) -> Vec<Vec<String>> {
     let differences = |replica: &Replica| {
         let mut found = Vec::new();
         match &replica.digest {
-            Err(error) => found.push(format!("{NOT_COMPARED}: {error:#}")),
+            Err(error) => found.push(format!("not compared: {error:#}")),
             Ok(digest) if Some(digest) != right => found.push("another digest".to_owned()),
             Ok(_) => {}
         }

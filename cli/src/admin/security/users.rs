@@ -1,23 +1,24 @@
 //! createUser, updateUser, deleteUser, getUser, listUser.
 
-use std::{convert::Infallible, fs, io, path::PathBuf};
+use std::{convert::Infallible, io, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{ArgGroup, Args, ValueEnum};
 use proto::{
     acl,
     users::{
-        Account, ChangeUserRequest, ListUsersRequest, Secret, UserUpdate,
+        Account, ChangeUserRequest, ListUsersRequest, ListUsersResponse, Secret, UserUpdate,
         change_user_request::Change, users_client::UsersClient,
     },
 };
 use serde_json::{Value, json};
-use tonic::transport::Channel;
+use tonic::{Code, Response, transport::Channel};
 
 use crate::{
     admin::session::{MAX_RESPONSE_BYTES, Session, resolve},
-    failure::Failure,
+    failure::{CausedFailure, Failure},
     output::{Report, Rows},
+    text_file,
 };
 
 // Users belong to a cluster, so RocketMQ's flag for a broker selects that broker's cluster.
@@ -49,6 +50,11 @@ impl Target {
 /// The users of one cluster.
 pub(crate) struct Users(pub(crate) Session);
 
+fn accounts(response: ListUsersResponse) -> Result<Vec<(String, Account)>, Failure> {
+    Failure::of(response.error)?;
+    Ok(response.users.into_iter().filter_map(|user| Some((user.name, user.account?))).collect())
+}
+
 fn users_client(channel: Channel) -> UsersClient<Channel> {
     UsersClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
@@ -56,12 +62,20 @@ fn users_client(channel: Channel) -> UsersClient<Channel> {
 impl Users {
     /// Returns whether anything changed.
     pub(crate) async fn change(&self, name: &str, change: Change) -> Result<bool, Failure> {
+        Ok(self.change_with_cause(name, change).await?)
+    }
+
+    pub(crate) async fn change_with_cause(
+        &self,
+        name: &str,
+        change: Change,
+    ) -> Result<bool, CausedFailure> {
         let request = ChangeUserRequest { name: name.to_owned(), change: Some(change) };
         let call = self.0.call_service(request, |channel, request| async move {
             users_client(channel).change_user(request).await
         });
         let response = call.await?;
-        Failure::of(response.error)?;
+        CausedFailure::of(response.error)?;
         Ok(!response.unchanged)
     }
 
@@ -71,9 +85,21 @@ impl Users {
         let call = self.0.call_service(request, |channel, request| async move {
             users_client(channel).list_users(request).await
         });
-        let response = call.await?;
-        Failure::of(response.error)?;
-        Ok(response.users.into_iter().filter_map(|user| Some((user.name, user.account?))).collect())
+        accounts(call.await?)
+    }
+
+    /// All users, or none if `auth.mode` is off, which the service reports as a failed precondition.
+    pub(crate) async fn list_if_any(&self) -> Result<Vec<(String, Account)>, Failure> {
+        let call =
+            self.0.call_service(ListUsersRequest::default(), |channel, request| async move {
+                match users_client(channel).list_users(request).await {
+                    Err(status) if status.code() == Code::FailedPrecondition => {
+                        Ok(Response::new(ListUsersResponse::default()))
+                    }
+                    listed => listed,
+                }
+            });
+        accounts(call.await?)
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<(String, Account), Failure> {
@@ -108,14 +134,15 @@ impl Password {
             None => self.password.clone(),
             Some(path) => {
                 let text = if path.as_os_str() == "-" {
-                    io::read_to_string(io::stdin())
+                    text_file::read_from(io::stdin())
                 } else {
-                    fs::read_to_string(path)
+                    text_file::read(path)
                 };
                 let text = text.with_context(|| format!("read {}", path.display()))?;
-                let secret = secret(text.trim_start_matches('\u{feff}'))?;
-                let one_line = !secret.key.contains(char::is_control);
-                ensure!(one_line, "{} must hold one line of UTF-8 text", path.display());
+
+                let secret = secret(&text)?;
+                let is_valid = text_file::is_one_valid_line(&secret.key);
+                ensure!(is_valid, "{} must hold one line of UTF-8 text", path.display());
                 Some(secret)
             }
         };

@@ -7,7 +7,7 @@ use proto::{
     admin::{ClusterStatusRequest, GroupStatus, admin_client::AdminClient},
     scope::Scope,
 };
-use tonic::{Code, Request, Response, Status, transport::Channel};
+use tonic::{Request, Response, Status, transport::Channel};
 
 use super::{
     effects::{CallRequest, CallResponse, Effect},
@@ -21,16 +21,6 @@ const LONG_CALL_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The largest response: one page of messages from each of many brokers.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
-
-/// `None` from a server of an earlier release, which lacks the RPC.
-pub(crate) fn if_served<T>(
-    result: Result<Response<T>, Status>,
-) -> Result<Response<Option<T>>, Status> {
-    match result {
-        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-        result => Ok(result?.map(Some)),
-    }
-}
 
 fn admin_client(channel: Channel) -> AdminClient<Channel> {
     AdminClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
@@ -55,9 +45,9 @@ impl Session {
     pub(crate) async fn open(
         addresses: &str,
         secret_file: Option<&Path>,
-        security: Option<&SecurityArgs>,
+        security: &SecurityArgs,
     ) -> Result<Self> {
-        let connector = security.map(SecurityArgs::connector).transpose()?.unwrap_or_default();
+        let connector = security.connector()?;
         let operator = Operator::new(secret_file, connector)?;
         let access_points = AccessPoints::dial(addresses, operator.connector.clone()).await?;
         Ok(Self { scope: Scope::default(), access_points: Arc::new(access_points), operator })

@@ -23,13 +23,6 @@ pub(crate) trait CallResponse {
     fn error_mut(&mut self) -> Option<&mut admin::Error>;
 }
 
-/// The response of a call that an earlier release may lack.
-impl<T: CallResponse> CallResponse for Option<T> {
-    fn error_mut(&mut self) -> Option<&mut admin::Error> {
-        self.as_mut()?.error_mut()
-    }
-}
-
 macro_rules! responses {
     ($($response:ty),*) => {$(
         impl CallResponse for $response {

@@ -3,10 +3,10 @@
 use proto::admin::{Lagging, LimitedKind, ListSpecsRequest};
 use serde_json::{Value, json};
 
-use super::{Session, if_served};
+use super::Session;
 use crate::failure::Failure;
 
-/// The names on which the broker groups disagree. An access point before release 0.1.4 reports none.
+/// The names on which the broker groups disagree.
 pub(crate) async fn lagging(session: &Session, with_groups: bool) -> Result<Vec<Lagging>, Failure> {
     let request = ListSpecsRequest {
         all_topics: true,
@@ -15,8 +15,8 @@ pub(crate) async fn lagging(session: &Session, with_groups: bool) -> Result<Vec<
         ..Default::default()
     };
 
-    let call = session.call(request, |mut c, r| async move { if_served(c.list_specs(r).await) });
-    let listed = call.await?.unwrap_or_default();
+    let call = session.call(request, |mut c, r| async move { c.list_specs(r).await });
+    let listed = call.await?;
     Failure::of(listed.error)?;
     Ok(listed.lagging)
 }

@@ -11,4 +11,4 @@ pub(super) mod resolve;
 pub(super) mod retry;
 pub(super) mod specs;
 
-pub(super) use connection::{MAX_RESPONSE_BYTES, Session, if_served};
+pub(super) use connection::{MAX_RESPONSE_BYTES, Session};

@@ -97,10 +97,7 @@ impl Export {
     }
 
     async fn users(&self, session: &Session) -> Result<Map<String, Value>> {
-        let all = match Users(session.clone()).list("").await {
-            Err(failure) if users::is_auth_off(&failure) => Vec::new(),
-            listed => unless_refused("users", listed)?,
-        };
+        let all = unless_refused("users", Users(session.clone()).list_if_any().await)?;
         let wanted = all.into_iter().filter(|(name, _)| name.starts_with(&self.prefix));
         Ok(wanted.map(|(name, account)| (name, entries::user(&account).into())).collect())
     }

@@ -247,7 +247,7 @@ fn hosts(wanted: &WantedTopic, old: &[TopicHost], brokers: &[String]) -> Result<
     Ok(hosts)
 }
 
-/// Names only the settings that differ, since some need a further permission or feature level.
+/// Names only the settings that differ, since some need a further permission.
 fn topic_change(old: Option<&TopicSpec>, new: &TopicSpec) -> TopicSpec {
     let nothing = TopicSpec::default();
     let old = old.unwrap_or(&nothing);

@@ -1,8 +1,7 @@
 //! Compares the users of the files with those of the cluster.
 
 use proto::{
-    admin::SpecDifference,
-    legacy::refusal::Cause,
+    admin::{SpecDifference, error::Cause},
     users::{Account, Policies, Resources, Secret, UserUpdate, change_user_request::Change},
 };
 
@@ -14,11 +13,6 @@ use crate::{
     admin::{metadata::steps::Step, security::users::Users},
     failure::Failure,
 };
-
-/// Whether a call failed because the cluster has no users.
-pub(super) fn is_auth_off(failure: &Failure) -> bool {
-    failure.to_string().contains("auth.mode is off")
-}
 
 pub(super) async fn compare(
     users: &Users,
@@ -65,10 +59,10 @@ async fn has_secret(
     secret: &Secret,
 ) -> Result<bool, Failure> {
     let same = Account { secret: Some(secret.clone()), policies: Vec::new(), ..old.clone() };
-    match users.change(name, Change::Create(same)).await {
+    match users.change_with_cause(name, Change::Create(same)).await {
         Ok(_) => Ok(true),
-        Err(failure) if failure.is_refusal(Cause::UserExists) => Ok(false),
-        Err(failure) => Err(failure),
+        Err(caused) if caused.is_rejected(Cause::UserExists) => Ok(false),
+        Err(caused) => Err(caused.failure),
     }
 }
 

@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use crate::admin::session::nodes::{self, Node};
-use crate::admin::session::{MAX_RESPONSE_BYTES, Session, if_served};
+use crate::admin::session::{MAX_RESPONSE_BYTES, Session};
 use crate::failure::Failure;
 use crate::output::Report;
 
@@ -89,14 +89,15 @@ pub(super) async fn registered(session: &Session) -> Result<Vec<RegisteredStandb
 /// The NameServer's list of standbys, and of the broker groups that lack one.
 pub(super) async fn registry(session: &Session) -> Result<ListResponse, Failure> {
     let call = session.call_service(ListRequest::default(), |channel, request| async move {
-        if_served(StandbyRegistryClient::new(channel).list(request).await)
+        let listed = StandbyRegistryClient::new(channel).list(request).await;
+        listed.map_err(|status| match status.code() {
+            Code::Unimplemented => {
+                Status::failed_precondition("it is a broker; give -n a NameServer")
+            }
+            _ => status,
+        })
     });
-    call.await?.ok_or_else(|| {
-        Failure::Rejected(format!(
-            "{} is a broker, or a NameServer of an earlier release; give -n a current NameServer",
-            session.address()
-        ))
-    })
+    call.await
 }
 
 impl Replica {

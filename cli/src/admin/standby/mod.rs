@@ -1,7 +1,6 @@
 //! Commands for the standbys in a second region.
 
 mod groups;
-mod levels;
 pub(super) mod lost;
 mod missing;
 pub(super) mod promote;

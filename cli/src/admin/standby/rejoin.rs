@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::groups::{POLL_INTERVAL, Replica, Selection, all_or_none, registered, text_of};
-use super::levels;
 use super::lost::discard::Discard;
 use crate::admin::session::Session;
 use crate::admin::ui::confirmation::Confirmation;
@@ -53,7 +52,6 @@ impl Rejoin {
         all_or_none(
             join_all(replicas.iter().map(|replica| self.ask(session, replica, true))).await,
         )?;
-        levels::check(session, &replicas).await?;
 
         let discard = Discard::of(session, &groups, !self.confirmation.is_given()).await?;
         if !self.force && !discard.objections.is_empty() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use indicatif::{HumanBytes, ProgressBar};
-use proto::admin::{VerifyTierRequest, VerifyTierResponse};
+use proto::admin::{VerifyTierRequest, VerifyTierResponse, error::Cause};
 use serde_json::{Value, json};
 
 use super::{
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     admin::{session::Session, ui::progress},
-    failure::Failure,
+    failure::{CausedFailure, Failure},
     output::{Report, Rows},
 };
 
@@ -89,7 +89,7 @@ pub(crate) async fn first_findings(session: &Session, broker: &str) -> Vec<Strin
     request.quick = true;
     let mut total = VerifyTierResponse::default();
     let hidden = ProgressBar::hidden();
-    let verifying = verify(session, request, &mut total, &hidden);
+    let verifying = verify_with_cause(session, request, &mut total, &hidden);
     let result = tokio::time::timeout(FIRST_FINDINGS_TIME, verifying).await;
     let found = total
         .damaged
@@ -99,9 +99,8 @@ pub(crate) async fn first_findings(session: &Session, broker: &str) -> Vec<Strin
     let mut lines: Vec<String> = found.text().lines().map(str::to_owned).collect();
     match result {
         Ok(Ok(())) => {}
-        Ok(Err(Failure::Rejected(why)))
-            if why.contains("tier.url") && why.contains("is not set") => {}
-        Ok(Err(failure)) => {
+        Ok(Err(caused)) if caused.is_rejected(Cause::TieredStorage) => {}
+        Ok(Err(CausedFailure { failure, .. })) => {
             lines.push(format!("{broker}: its tiered objects were not checked: {failure}"));
         }
         Err(_) => lines.push(format!(
@@ -115,15 +114,24 @@ pub(crate) async fn first_findings(session: &Session, broker: &str) -> Vec<Strin
 /// Adds each page to `total`, so that an error loses no finding.
 pub(super) async fn verify(
     session: &Session,
-    mut request: VerifyTierRequest,
+    request: VerifyTierRequest,
     total: &mut VerifyTierResponse,
     counter: &ProgressBar,
 ) -> Result<(), Failure> {
+    Ok(verify_with_cause(session, request, total, counter).await?)
+}
+
+async fn verify_with_cause(
+    session: &Session,
+    mut request: VerifyTierRequest,
+    total: &mut VerifyTierResponse,
+    counter: &ProgressBar,
+) -> Result<(), CausedFailure> {
     loop {
         let page = session
             .call_long(request.clone(), |mut c, r| async move { c.verify_tier(r).await })
             .await?;
-        Failure::of(page.error)?;
+        CausedFailure::of(page.error)?;
         counter.inc(page.objects);
         total.objects += page.objects;
         total.bytes += page.bytes;

@@ -108,7 +108,7 @@ pub(crate) async fn attributes(
     Ok(list.attributes.into_iter().next().unwrap_or_default().values)
 }
 
-/// Like [`attributes`], sorted for display. Brokers of an older release have none.
+/// Like [`attributes`], sorted for display. Empty if they cannot be read.
 pub(crate) async fn shown(
     session: &Session,
     kind: LimitedKind,

@@ -4,12 +4,12 @@ use proto::admin::{ListQueueConfigsRequest, QueueConfig, QueueInfo, TopicHost, T
 use serde_json::{Value, json};
 
 use crate::{
-    admin::session::{Session, if_served},
+    admin::session::Session,
     failure::Failure,
     output::{Report, Rows},
 };
 
-/// The counts in the result of a change. The first releases report none.
+/// The counts in the result of a change.
 pub(crate) fn of_spec(spec: Option<TopicSpec>) -> Vec<QueueConfig> {
     let of_host = |host: TopicHost| QueueConfig {
         read_queues: host.read_queues(),
@@ -24,9 +24,8 @@ pub(crate) fn of_spec(spec: Option<TopicSpec>) -> Vec<QueueConfig> {
 /// The queue counts of one topic, or of all if `topic` is empty.
 pub(crate) async fn list(session: &Session, topic: &str) -> Result<Vec<QueueConfig>, Failure> {
     let request = ListQueueConfigsRequest { topic: topic.to_owned(), ..Default::default() };
-    let call =
-        session.call(request, |mut c, r| async move { if_served(c.list_queue_configs(r).await) });
-    let response = call.await?.unwrap_or_default();
+    let call = session.call(request, |mut c, r| async move { c.list_queue_configs(r).await });
+    let response = call.await?;
     Failure::of(response.error)?;
     Ok(response.queues)
 }

@@ -67,8 +67,6 @@ async fn lite_topics(
         request.after = last;
     }
 
-    // An access point of an earlier release ignores the scope.
-    queues.retain(|queue| broker.is_none_or(|name| queue.broker_name == name.as_str()));
     Ok(queues)
 }
 

@@ -10,10 +10,7 @@ use proto::{
 };
 
 use crate::{
-    admin::{
-        session::{Session, if_served},
-        ui::confirmation::Confirmation,
-    },
+    admin::{session::Session, ui::confirmation::Confirmation},
     failure::Failure,
     terminal,
 };
@@ -90,19 +87,16 @@ impl Preview {
     pub(crate) async fn of(session: &Session, requests: Vec<PreviewRetentionRequest>) -> Self {
         let mut all = Self::default();
         for request in requests {
-            let call = session
-                .call(request, |mut c, r| async move { if_served(c.preview_retention(r).await) });
+            let call =
+                session.call(request, |mut c, r| async move { c.preview_retention(r).await });
             all.failure = match call.await {
-                Ok(Some(part)) => {
+                Ok(part) => {
                     for (topic, count) in part.unread {
                         *all.unread.entry(topic).or_default() += count;
                     }
                     all.is_estimate |= part.is_estimate;
                     all.grace_ms = all.grace_ms.into_iter().chain([part.grace_ms]).min();
                     part.error.map(|error| error.message)
-                }
-                Ok(None) => {
-                    Some("the server's release has no count and no grace period".to_owned())
                 }
                 Err(Failure::Rejected(why) | Failure::NotDone(why) | Failure::Unknown(why)) => {
                     Some(why)

@@ -119,12 +119,6 @@ impl Update {
         let mut request = specs::topic_request(change);
         request.dry_run = self.dry_run;
         let altered = specs::alter(session, request).await?;
-        if self.dry_run && altered.topic_info.is_none() {
-            let address = session.address();
-            bail!(Failure::Rejected(format!(
-                "{address} runs an earlier release, without --dryRun"
-            )));
-        }
 
         let topic = altered.topic_info.unwrap_or_default();
         let deduplication = altered.topic.as_ref().and_then(dedup::of_spec);

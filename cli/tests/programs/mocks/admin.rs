@@ -10,7 +10,7 @@ use proto::admin::{
     admin_server::{Admin, AdminServer},
     error::Fate,
 };
-use proto::mock::RpcResult;
+use proto::{mock::RpcResult, spec::StoredGroup};
 use serde_json::Value;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
@@ -22,8 +22,7 @@ use super::loopback::LoopbackServer;
 pub(crate) struct State {
     pub(crate) topics: Vec<admin::TopicInfo>,
     pub(crate) groups: Vec<admin::GroupConfig>,
-    pub(crate) group_options: Vec<admin::GroupOptions>,
-    pub(crate) topic_requests: Vec<admin::PutTopicRequest>,
+    pub(crate) altered: Vec<admin::AlterSpecRequest>,
     pub(crate) resolved: Vec<admin::ResolveTransactionRequest>,
     pub(crate) changed: Vec<admin::ChangeRequest>,
     pub(crate) members_changed: Vec<admin::change_membership_request::Change>,
@@ -41,29 +40,97 @@ pub(crate) struct FakeAdmin(pub(crate) Arc<Mutex<State>>);
 
 #[tonic::async_trait]
 impl proto::mock::PartialAdmin for FakeAdmin {
-    async fn put_topic(
+    async fn alter_spec(
         &self,
-        request: Request<admin::PutTopicRequest>,
-    ) -> RpcResult<admin::PutTopicResponse> {
+        request: Request<admin::AlterSpecRequest>,
+    ) -> RpcResult<admin::AlterSpecResponse> {
         let mut state = self.0.lock().unwrap();
         if let Some(error) = state.refuse.clone() {
-            let refusal = admin::PutTopicResponse { error: Some(error), ..Default::default() };
+            let refusal = admin::AlterSpecResponse { error: Some(error), ..Default::default() };
             return Ok(Response::new(refusal));
         }
+
         let request = request.into_inner();
-        state.topic_requests.push(request.clone());
-        let config = request.config.unwrap();
-        let place =
-            |name: &String| admin::Placement { broker_name: name.clone(), queues: config.queues };
-        let placement: Vec<_> = request.broker_names.iter().map(place).collect();
-        state.topics.push(admin::TopicInfo {
-            config: Some(config),
-            placement: placement.clone(),
-            version: 1,
-            ..Default::default()
-        });
-        let response = admin::PutTopicResponse { error: None, version: 1, placement };
+        state.altered.push(request.clone());
+        let mut response = admin::AlterSpecResponse { created: true, ..Default::default() };
+        if let Some(change) = request.topic {
+            let is_same =
+                |topic: &admin::TopicInfo| topic.config.as_ref().unwrap().topic == change.topic;
+            response.created = !state.topics.iter().any(is_same);
+            if response.created {
+                state.topics.push(new_topic(&change));
+            }
+            response.topic_info = state.topics.iter().find(|topic| is_same(topic)).cloned();
+        }
+        if let Some(change) = request.group {
+            let group = StoredGroup::new(&change.group).changed(&change, 1).unwrap();
+            response.group = Some(group.spec());
+            state.groups.push(group.config);
+        }
         Ok(Response::new(response))
+    }
+
+    async fn list_specs(
+        &self,
+        _: Request<admin::ListSpecsRequest>,
+    ) -> RpcResult<admin::ListSpecsResponse> {
+        Ok(Response::new(admin::ListSpecsResponse::default()))
+    }
+
+    async fn list_attributes(
+        &self,
+        _: Request<admin::ListAttributesRequest>,
+    ) -> RpcResult<admin::ListAttributesResponse> {
+        Ok(Response::new(admin::ListAttributesResponse::default()))
+    }
+
+    async fn list_group_options(
+        &self,
+        _: Request<admin::ListGroupOptionsRequest>,
+    ) -> RpcResult<admin::ListGroupOptionsResponse> {
+        Ok(Response::new(admin::ListGroupOptionsResponse::default()))
+    }
+
+    async fn list_queue_configs(
+        &self,
+        _: Request<admin::ListQueueConfigsRequest>,
+    ) -> RpcResult<admin::ListQueueConfigsResponse> {
+        Ok(Response::new(admin::ListQueueConfigsResponse::default()))
+    }
+
+    async fn list_handovers(
+        &self,
+        _: Request<admin::ListHandoversRequest>,
+    ) -> RpcResult<admin::ListHandoversResponse> {
+        Ok(Response::new(admin::ListHandoversResponse::default()))
+    }
+
+    async fn list_stats(
+        &self,
+        _: Request<admin::ListStatsRequest>,
+    ) -> RpcResult<admin::ListStatsResponse> {
+        Ok(Response::new(admin::ListStatsResponse::default()))
+    }
+
+    async fn query_traces(
+        &self,
+        _: Request<admin::QueryTracesRequest>,
+    ) -> RpcResult<admin::QueryTracesResponse> {
+        Ok(Response::new(admin::QueryTracesResponse::default()))
+    }
+
+    async fn scan_messages(
+        &self,
+        _: Request<admin::ScanMessagesRequest>,
+    ) -> RpcResult<admin::ScanMessagesResponse> {
+        Ok(Response::new(admin::ScanMessagesResponse::default()))
+    }
+
+    async fn track_retries(
+        &self,
+        _: Request<admin::TrackRetriesRequest>,
+    ) -> RpcResult<admin::TrackRetriesResponse> {
+        Ok(Response::new(admin::TrackRetriesResponse::default()))
     }
 
     async fn list_topics(
@@ -102,22 +169,6 @@ impl proto::mock::PartialAdmin for FakeAdmin {
     ) -> RpcResult<admin::RedriveDeadLettersResponse> {
         let count = request.into_inner().max;
         Ok(Response::new(admin::RedriveDeadLettersResponse { count, ..Default::default() }))
-    }
-
-    async fn put_group(
-        &self,
-        request: Request<admin::PutGroupRequest>,
-    ) -> RpcResult<admin::PutGroupResponse> {
-        self.0.lock().unwrap().groups.push(request.into_inner().config.unwrap());
-        Ok(Response::new(admin::PutGroupResponse { error: None }))
-    }
-
-    async fn put_group_options(
-        &self,
-        request: Request<admin::PutGroupOptionsRequest>,
-    ) -> RpcResult<admin::PutGroupOptionsResponse> {
-        self.0.lock().unwrap().group_options.extend(request.into_inner().options);
-        Ok(Response::new(admin::PutGroupOptionsResponse::default()))
     }
 
     async fn list_groups(
@@ -457,6 +508,18 @@ impl proto::mock::PartialAdmin for FakeAdmin {
         }
         Ok(Response::new(admin::TransferLeaderResponse { error: None, leader_id }))
     }
+}
+
+fn new_topic(change: &admin::TopicSpec) -> admin::TopicInfo {
+    let queues = change.hosts.first().and_then(|host| host.write_queues).unwrap_or(8);
+    let config = admin::TopicConfig {
+        topic: change.topic.clone(),
+        queues,
+        permission: proto::v2::Permission::ReadWrite.into(),
+        accepts: change.accepts.clone(),
+    };
+    let placement = vec![admin::Placement { broker_name: "broker-a".into(), queues }];
+    admin::TopicInfo { config: Some(config), placement, version: 1, ..Default::default() }
 }
 
 fn transaction_id(number: u64) -> String {

@@ -149,23 +149,13 @@ impl Export {
         out.flush()?;
         counter.finish_and_clear();
 
-        if leaves_out_copies {
-            warn_of_copies(counts.left_out, scan.marks_copies);
+        if counts.left_out > 0 {
+            terminal::warn(&format!(
+                "{} copies that only one consumer group receives were left out; --includeResent exports them",
+                counts.left_out
+            ));
         }
         Ok(counts)
-    }
-}
-
-fn warn_of_copies(left_out: u64, are_all_marked: bool) {
-    if left_out > 0 {
-        terminal::warn(&format!(
-            "{left_out} copies that only one consumer group receives were left out; --includeResent exports them"
-        ));
-    }
-    if !are_all_marked {
-        terminal::warn(
-            "a server runs a release before 0.1.4, so the export may repeat messages that were resent or redriven to one consumer group",
-        );
     }
 }
 

@@ -62,7 +62,7 @@ fn secret(name: &str, node: &Node, file: &Path, secrets: Option<&Path>) -> Resul
         }
     };
     let key = text.trim().to_owned();
-    let is_text = !key.contains(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER);
+    let is_text = text_file::is_one_valid_line(&key);
     ensure!(is_text, "the secret key of {name} must be one line of text");
     Ok(Some(Secret { key }))
 }

@@ -45,9 +45,7 @@ impl Discard {
 
             // Otherwise the operator has skipped the export on purpose. A replica that is down or
             // has rejoined may have been the only one to record an export.
-            let may_be_missed = (has_exports && history.records_exports())
-                || has_rejoined
-                || !history.absent_members().is_empty();
+            let may_be_missed = has_exports || has_rejoined || !history.absent_members().is_empty();
             discard.add(history, &scan, may_be_missed);
         }
         Ok(discard)
@@ -68,14 +66,12 @@ impl Discard {
             return;
         }
 
-        let why = if history.records_exports() {
-            "no export is known to have them all"
-        } else {
-            "its release records no export, so only you can tell whether they are saved"
-        };
         let name = &history.group.name;
         let id = history.longest().node.node_id;
-        let line = format!("{name}: node {id} has {} lost messages, and {why}", scan.messages);
+        let line = format!(
+            "{name}: node {id} has {} lost messages, and no export is known to have them all",
+            scan.messages
+        );
 
         if may_be_missed {
             self.objections.push(line);

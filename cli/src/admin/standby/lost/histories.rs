@@ -91,11 +91,6 @@ impl<'a> History<'a> {
         unheard.map(|(id, _)| *id).collect()
     }
 
-    /// False if all its replicas are of a release that records no export.
-    pub(super) fn records_exports(&self) -> bool {
-        self.replicas.iter().any(|replica| replica.status.left_behind.is_some())
-    }
-
     pub(super) fn exports(&self) -> Vec<&'a Export> {
         let replicas = self.replicas.iter().copied();
         replicas

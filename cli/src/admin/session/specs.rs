@@ -1,15 +1,12 @@
-//! `AlterSpec` and `ListSpecs`, also at an access point of a release that lacks them.
-
-mod older;
+//! `AlterSpec` and `ListSpecs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
 use parking_lot::Mutex;
 use proto::admin::{AlterSpecRequest, AlterSpecResponse, GroupSpec, ListSpecsRequest, TopicSpec};
-use proto::trace::is_traced;
 
-use super::{Session, if_served};
+use super::Session;
 use crate::{failure::Failure, terminal};
 
 /// The queues of a new topic on each broker, as in RocketMQ.
@@ -26,12 +23,8 @@ impl Specs {
     /// Fails unless every broker group responds.
     pub(crate) async fn read(session: &Session) -> Result<Self, Failure> {
         let request = ListSpecsRequest { all_topics: true, all_groups: true, ..Default::default() };
-        let call =
-            session.call(request, |mut c, r| async move { if_served(c.list_specs(r).await) });
-        let listed = match call.await? {
-            Some(listed) => listed,
-            None => older::list(session).await?,
-        };
+        let call = session.call(request, |mut c, r| async move { c.list_specs(r).await });
+        let listed = call.await?;
         Failure::of(listed.error)?;
         Ok(Self {
             topics: listed.topics.into_iter().map(|spec| (spec.topic.clone(), spec)).collect(),
@@ -53,68 +46,13 @@ pub(crate) async fn alter(
     session: &Session,
     request: AlterSpecRequest,
 ) -> Result<AlterSpecResponse, Failure> {
-    // An earlier release shows only in its response that it has ignored a setting.
-    let may_be_ignored =
-        |change: &TopicSpec| change.dedup_refuse_conflicts.is_some() || is_traced(change);
-    if !request.dry_run && request.topic.as_ref().is_some_and(may_be_ignored) {
-        let mut dry_run = request.clone();
-        dry_run.dry_run = true;
-        send(session, dry_run).await?;
-    }
+    let call = session.call(request, |mut c, r| async move { c.alter_spec(r).await });
+    let mut response = Box::pin(call).await?;
+    Failure::of(response.error.take())?;
 
-    send(session, request).await
-}
-
-async fn send(session: &Session, request: AlterSpecRequest) -> Result<AlterSpecResponse, Failure> {
-    let call =
-        session.call(request.clone(), |mut c, r| async move { if_served(c.alter_spec(r).await) });
-    match Box::pin(call).await? {
-        Some(mut response) => {
-            Failure::of(response.error.take())?;
-            check_conflict_setting(session, &request, &response)?;
-            check_tracing(session, &request, &response)?;
-            warn_once(&response.order_warning);
-            warn_once(&forgotten_keys(&response).unwrap_or_default());
-            Ok(response)
-        }
-        None => Box::pin(older::alter(session, request)).await,
-    }
-}
-
-/// An access point of release 0.1.3 ignores `dedup_refuse_conflicts`, and its response lacks it.
-fn check_conflict_setting(
-    session: &Session,
-    request: &AlterSpecRequest,
-    response: &AlterSpecResponse,
-) -> Result<(), Failure> {
-    let (Some(change), Some(result)) = (&request.topic, &response.topic) else { return Ok(()) };
-    let is_needed =
-        change.dedup_refuse_conflicts.is_some_and(|refuses| refuses || !response.created);
-
-    if is_needed && result.dedup_refuse_conflicts.is_none() {
-        return Err(Failure::Rejected(format!(
-            "{} runs an earlier release, which ignores dedup_refuse_conflicts; upgrade it, and repeat the command",
-            session.address()
-        )));
-    }
-    Ok(())
-}
-
-/// An access point of release 0.1.3 ignores `trace`, and its response lacks it.
-fn check_tracing(
-    session: &Session,
-    request: &AlterSpecRequest,
-    response: &AlterSpecResponse,
-) -> Result<(), Failure> {
-    let (Some(change), Some(result)) = (&request.topic, &response.topic) else { return Ok(()) };
-
-    if is_traced(change) && !is_traced(result) {
-        return Err(Failure::Rejected(format!(
-            "{} runs an earlier release, which ignores trace; upgrade it, and repeat the command",
-            session.address()
-        )));
-    }
-    Ok(())
+    warn_once(&response.order_warning);
+    warn_once(&forgotten_keys(&response).unwrap_or_default());
+    Ok(response)
 }
 
 fn forgotten_keys(response: &AlterSpecResponse) -> Option<String> {
