@@ -10,7 +10,6 @@ use clap::Args;
 use proto::trace::TOOL_CLIENT_PREFIX;
 use proto::{
     ConsumerGroup, TagFilter, Topic,
-    admin::error::Cause,
     admin::{QueryMessagesRequest, QueuePlace, query_messages_request::By},
 };
 use raftmq_client::{
@@ -18,7 +17,7 @@ use raftmq_client::{
 };
 use serde_json::{Value, json};
 
-use super::{body, query::query_with_cause, send_message};
+use super::{body, query::query, send_message};
 use crate::{
     admin::{session::Session, topics::route, ui::time::TimeArg},
     failure::Failure,
@@ -189,8 +188,9 @@ impl Consume {
                 by: Some(By::Place(place)),
                 ..Default::default()
             };
-            awaits |= match query_with_cause(session, request).await {
-                Err(caused) if caused.is_not_done(Cause::TieredStorage) => bail!(caused.failure),
+            awaits |= match query(session, request).await {
+                // Without a response, the output could end before an offloaded message.
+                Err(failure @ Failure::NotDone(_)) => bail!(failure),
                 // A consumer need not have the right to query.
                 Err(_) => break,
                 Ok(response) => response.messages.iter().any(|message| message.log_offset == 0),

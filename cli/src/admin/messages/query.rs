@@ -330,7 +330,7 @@ impl Print {
     }
 }
 
-async fn query(
+pub(crate) async fn query(
     session: &Session,
     request: QueryMessagesRequest,
 ) -> Result<QueryMessagesResponse, Failure> {

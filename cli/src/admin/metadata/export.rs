@@ -1,10 +1,6 @@
 //! exportMetadata, exportConfigs.
 
-use std::{
-    collections::BTreeMap,
-    io::{self, Write},
-    path::PathBuf,
-};
+use std::{collections::BTreeMap, path::PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
@@ -18,6 +14,7 @@ use crate::{
         session::Session,
         topics::{dedup, queue_counts, topic},
     },
+    failure::Failure,
     output::Report,
 };
 

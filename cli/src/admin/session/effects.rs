@@ -94,14 +94,11 @@ calls! { Idempotent:
     admin::ChangeMembershipRequest => admin::ChangeMembershipResponse,
     admin::DrainRequest => admin::DrainResponse,
     admin::MakeSnapshotRequest => admin::MakeSnapshotResponse,
-    admin::PutAttributesRequest => admin::PutAttributesResponse,
-    admin::PutGroupRequest => admin::PutGroupResponse,
     admin::PutGroupOptionsRequest => admin::PutGroupOptionsResponse,
     admin::ReleaseHandoverRequest => admin::ReleaseHandoverResponse,
     admin::ReleaseRolloutRequest => admin::ReleaseRolloutResponse,
     admin::ResolveTransactionRequest => admin::ResolveTransactionResponse,
     admin::SkipTierObjectRequest => admin::SkipTierObjectResponse,
-    admin::UpdateTopicRequest => admin::UpdateTopicResponse,
     users::ChangeUserRequest => users::ChangeUserResponse,
 }
 
@@ -118,7 +115,6 @@ responses!(
     admin::AlterSpecResponse,
     admin::ImportMessagesResponse,
     admin::PurgeMessagesResponse,
-    admin::PutTopicResponse,
     admin::SkipRetriesResponse
 );
 
@@ -146,12 +142,6 @@ impl CallRequest for admin::PurgeMessagesRequest {
     /// A second attempt would not count the messages that the first one deleted.
     fn effect(&self) -> Effect {
         if self.dry_run { Effect::Read } else { Effect::NotIdempotent }
-    }
-}
-
-impl CallRequest for admin::PutTopicRequest {
-    fn effect(&self) -> Effect {
-        if self.create_only { Effect::NotIdempotent } else { Effect::Idempotent }
     }
 }
 

@@ -10,7 +10,6 @@ use yaml_rust2::{Yaml, YamlEmitter};
 use super::{
     entries::{self, QUOTA_KINDS, without_defaults},
     file::{is_managed_group, is_managed_topic},
-    users,
 };
 use crate::{
     admin::{
