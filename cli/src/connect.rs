@@ -22,17 +22,12 @@ const QUICK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);
 const WINDOW_BYTES: u32 = 8 << 20;
 
 /// Splits a list such as `a:9876;b:9876` at `;`, as RocketMQ's tools do, and at `,`.
-pub fn addresses(list: &str) -> Vec<&str> {
+pub(crate) fn addresses(list: &str) -> Vec<&str> {
     proto::address::split_list(list).filter(|address| !address.is_empty()).collect()
 }
 
-/// Connects in plaintext to the first reachable address of the list, and returns it too.
-pub async fn dial(list: &str) -> Result<(Channel, String)> {
-    Connector::default().dial(list).await
-}
-
 /// Connects to `HOST:PORT` over plaintext HTTP/2.
-pub async fn dial_one(address: &str) -> Result<Channel> {
+pub(crate) async fn dial_one(address: &str) -> Result<Channel> {
     Connector::default().dial_one(address).await
 }
 
@@ -179,9 +174,10 @@ mod tests {
     async fn a_refused_connection_says_what_to_do() {
         // A port that was free a moment ago and has no listener.
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let error = dial(&format!("127.0.0.1:{port}")).await.unwrap_err().to_string();
+        let error =
+            Connector::default().dial(&format!("127.0.0.1:{port}")).await.unwrap_err().to_string();
         assert!(error.contains(&port.to_string()) && error.contains("broker --dev"), "{error}");
-        assert!(dial("").await.unwrap_err().to_string().contains("HOST:PORT"));
-        assert!(dial("not an address").await.is_err());
+        assert!(Connector::default().dial("").await.unwrap_err().to_string().contains("HOST:PORT"));
+        assert!(Connector::default().dial("not an address").await.is_err());
     }
 }

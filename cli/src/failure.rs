@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 ///
 /// Each message tells the user what to do next; scripts use the exit code instead.
 #[derive(Debug, Error)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// Not applied, and not retryable.
     #[error("refused: {0}")]
     Rejected(String),
@@ -26,7 +26,7 @@ pub enum Failure {
 
 impl Failure {
     /// Converts the optional error of a response.
-    pub fn of(error: Option<admin::Error>) -> Result<(), Self> {
+    pub(crate) fn of(error: Option<admin::Error>) -> Result<(), Self> {
         let Some(error) = error else { return Ok(()) };
         Err(match error.fate() {
             admin::error::Fate::Rejected => Self::Rejected(error.message),
@@ -39,7 +39,7 @@ impl Failure {
     }
 
     /// Converts a gRPC error from the server at `address`.
-    pub fn of_status(status: &Status, address: &str) -> Self {
+    pub(crate) fn of_status(status: &Status, address: &str) -> Self {
         let text = if status.message().is_empty() { "no text" } else { status.message() };
         let text = format!("{address}: {text}");
         match (status.code(), hop::outcome(status)) {
@@ -160,7 +160,7 @@ impl Kind {
 }
 
 /// 1: rejected, or a local error. 3: not applied. 4: unknown outcome. (2 is for usage errors.)
-pub fn exit_code(error: &anyhow::Error) -> ExitCode {
+pub(crate) fn exit_code(error: &anyhow::Error) -> ExitCode {
     ExitCode::from(Kind::of(error).exit_code)
 }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 /// The result of one command.
 #[derive(Clone, Debug, Default)]
-pub struct Report {
+pub(crate) struct Report {
     parts: Vec<Part>,
     json: Value,
     note: Option<String>,
@@ -30,18 +30,18 @@ enum Part {
 
 /// A table.
 #[derive(Clone, Debug)]
-pub struct Rows {
+pub(crate) struct Rows {
     header: Vec<&'static str>,
     rows: Vec<Vec<String>>,
 }
 
 impl Rows {
-    pub fn new<const N: usize>(header: [&'static str; N]) -> Self {
+    pub(crate) fn new<const N: usize>(header: [&'static str; N]) -> Self {
         Self { header: header.to_vec(), rows: Vec::new() }
     }
 
     /// Adds a row, which must have one cell per column.
-    pub fn push<const N: usize>(&mut self, cells: [String; N]) {
+    pub(crate) fn push<const N: usize>(&mut self, cells: [String; N]) {
         assert_eq!(N, self.header.len(), "a row has a cell for each column");
         self.rows.push(cells.map(|cell| escaped(&cell)).into());
     }
@@ -49,7 +49,7 @@ impl Rows {
 
 impl Report {
     /// Creates a report with this JSON form.
-    pub fn new(json: Value) -> Self {
+    pub(crate) fn new(json: Value) -> Self {
         Self { json, ..Self::default() }
     }
 
@@ -63,7 +63,7 @@ impl Report {
     }
 
     #[must_use]
-    pub fn line(mut self, text: impl Into<String>) -> Self {
+    pub(crate) fn line(mut self, text: impl Into<String>) -> Self {
         self.parts.push(Part::Line(escaped(&text.into())));
         self
     }
@@ -76,14 +76,14 @@ impl Report {
     }
 
     #[must_use]
-    pub fn rows(mut self, rows: Rows) -> Self {
+    pub(crate) fn rows(mut self, rows: Rows) -> Self {
         self.parts.push(Part::Rows(rows));
         self
     }
 
     /// Makes the command fail with this error after the report is written.
     #[must_use]
-    pub fn failing(mut self, why: impl Into<String>) -> Self {
+    pub(crate) fn failing(mut self, why: impl Into<String>) -> Self {
         self.failed = Some(why.into());
         self
     }
@@ -108,15 +108,15 @@ impl Report {
     }
 
     /// The JSON form.
-    pub fn json(&self) -> &Value {
+    pub(crate) fn json(&self) -> &Value {
         &self.json
     }
 
-    pub fn failure(&self) -> Option<&str> {
+    pub(crate) fn failure(&self) -> Option<&str> {
         self.failed.as_deref()
     }
 
-    pub fn write(&self, as_json: bool, out: &mut dyn Write) -> io::Result<()> {
+    pub(crate) fn write(&self, as_json: bool, out: &mut dyn Write) -> io::Result<()> {
         if self.is_silent {
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl Report {
     }
 
     /// The text form.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let show = |part: &Part| match part {
             Part::Line(text) => text.clone(),
             Part::Rows(rows) => table(rows).trim_fmt(),

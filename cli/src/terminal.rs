@@ -20,7 +20,7 @@ const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
 /// Runs `query` repeatedly and prints each report. A terminal is cleared in between, unless the
 /// output is JSON. Stops at the first failure, or when standard output is closed.
-pub async fn watch<F>(
+pub(crate) async fn watch<F>(
     program: &str,
     interval: Duration,
     as_json: bool,
@@ -76,7 +76,7 @@ fn exit_code_of(report: &Report) -> ExitCode {
 }
 
 /// Prints the result and returns the code to exit with.
-pub fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> ExitCode {
+pub(crate) fn finish(program: &str, result: anyhow::Result<Report>, as_json: bool) -> ExitCode {
     let error = match result {
         Ok(report) => {
             let mut out = io::stdout().lock();

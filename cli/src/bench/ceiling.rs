@@ -13,7 +13,7 @@ use tokio::{
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Args)]
-pub struct CeilingArgs {
+pub(crate) struct CeilingArgs {
     /// Also send the same load to an echo server, which stores nothing, and print the ratio.
     #[arg(long)]
     pub ceiling: bool,

@@ -29,7 +29,7 @@ use super::{
 const BACKOFF: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Args)]
-pub struct ConsumeArgs {
+pub(crate) struct ConsumeArgs {
     #[arg(short = 'g', long, default_value = "mqbench")]
     pub group: ConsumerGroup,
     /// Concurrent ReceiveMessage calls.
@@ -55,13 +55,13 @@ pub struct ConsumeArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Ack {
+pub(crate) enum Ack {
     Each,
     Together,
 }
 
 impl ConsumeArgs {
-    pub fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         if self.receivers == 0 {
             bail!("--receivers must be at least 1");
         }

@@ -7,7 +7,7 @@ use super::cluster;
 use crate::connect::Connector;
 
 #[derive(Clone, Debug, Args)]
-pub struct HopArgs {
+pub(crate) struct HopArgs {
     /// The leader's client address. Discovered if there is only one broker group.
     #[arg(long, requires = "access_point", value_name = "HOST:PORT")]
     pub leader: Option<String>,

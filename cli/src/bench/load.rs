@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::{template, units};
 
 #[derive(Clone, Debug, Args)]
-pub struct LoadArgs {
+pub(crate) struct LoadArgs {
     /// Any access point: HOST:PORT of a NameServer or a broker.
     #[arg(short = 'e', long, env = "RAFTMQ_ENDPOINT", default_value = "127.0.0.1:8081")]
     pub endpoint: String,
@@ -69,7 +69,7 @@ pub struct LoadArgs {
 /// A broker's flush mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Flush {
+pub(crate) enum Flush {
     Sync,
     Async,
 }
@@ -77,12 +77,12 @@ pub enum Flush {
 impl LoadArgs {
     /// The same load with one message at a time.
     #[must_use]
-    pub fn one_at_a_time(self) -> Self {
+    pub(crate) fn one_at_a_time(self) -> Self {
         Self { in_flight: 1, connections: 1, batch: 1, rate: None, ..self }
     }
 
     /// Rejects a load that cannot be sent or measured.
-    pub fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         if self.batch == 0 || self.in_flight == 0 || self.connections == 0 {
             bail!("--batch, --in-flight and --connections must be at least 1");
         }

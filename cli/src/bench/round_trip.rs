@@ -28,7 +28,7 @@ const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Args)]
-pub struct RoundTripArgs {
+pub(crate) struct RoundTripArgs {
     #[command(flatten)]
     pub consume: ConsumeArgs,
     /// Messages to send.

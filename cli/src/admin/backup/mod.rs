@@ -27,7 +27,7 @@ use directory::Directory;
 use take::Downloaded;
 
 #[derive(Debug, Args)]
-pub struct Backup {
+pub(crate) struct Backup {
     /// The broker group.
     #[arg(short = 'b', long = "brokerName", alias = "broker-name")]
     broker: BrokerName,

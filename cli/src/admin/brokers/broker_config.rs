@@ -28,7 +28,7 @@ fn our_key(key: String) -> String {
 }
 
 #[derive(Debug, Args)]
-pub struct Get {
+pub(crate) struct Get {
     #[command(flatten)]
     of: BrokerSelector,
     /// Only this setting.
@@ -104,7 +104,7 @@ impl Get {
 }
 
 #[derive(Debug, Args)]
-pub struct Update {
+pub(crate) struct Update {
     #[command(flatten)]
     of: BrokerSelector,
     /// A setting that getBrokerConfig shows as live.

@@ -16,7 +16,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     /// Only this cluster.
     #[arg(short = 'c', long = "clusterName")]
     cluster: Option<String>,
@@ -127,7 +127,7 @@ fn as_json(group: &GroupStatus, compared: &Comparisons) -> Value {
 }
 
 #[derive(Debug, Args)]
-pub struct Transfer {
+pub(crate) struct Transfer {
     /// The broker's name.
     #[arg(short = 'b', long = "brokerName")]
     broker: BrokerName,

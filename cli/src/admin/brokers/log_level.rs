@@ -32,7 +32,7 @@ impl Level {
 }
 
 #[derive(Debug, Args)]
-pub struct Change {
+pub(crate) struct Change {
     /// Applies until it is changed again or the node restarts.
     #[arg(short = 'l', long = "level")]
     level: Level,

@@ -29,7 +29,7 @@ pub(crate) struct QuotaTarget {
 }
 
 #[derive(Debug, Args)]
-pub struct UpdateQuota {
+pub(crate) struct UpdateQuota {
     #[command(flatten)]
     of: QuotaTarget,
     /// Messages per second on each broker; 0 is unlimited.

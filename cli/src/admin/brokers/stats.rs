@@ -29,7 +29,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct BrokerStatus {
+pub(crate) struct BrokerStatus {
     #[command(flatten)]
     of: BrokerSelector,
 }
@@ -142,7 +142,7 @@ pub(crate) async fn stats(through: &Session, node: &Node) -> Result<BrokerStatsR
 }
 
 #[derive(Debug, Args)]
-pub struct StatsAll {
+pub(crate) struct StatsAll {
     /// Only this topic.
     #[arg(short = 't', long = "topic")]
     topic: Option<Topic>,
@@ -263,7 +263,7 @@ async fn lags(session: &Session) -> Result<BTreeMap<(String, String), u64>> {
 }
 
 #[derive(Debug, Args)]
-pub struct BrokerConsumeStats {
+pub(crate) struct BrokerConsumeStats {
     #[command(flatten)]
     of: BrokerSelector,
     /// Only queues with at least this lag.

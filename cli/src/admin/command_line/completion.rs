@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::output::Report;
 
 #[derive(Debug, Args)]
-pub struct Completion {
+pub(crate) struct Completion {
     shell: Shell,
 }
 

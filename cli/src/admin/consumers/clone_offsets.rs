@@ -16,7 +16,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Clone {
+pub(crate) struct Clone {
     /// Source consumer group.
     #[arg(short = 's', long = "srcGroup")]
     from: ConsumerGroup,

@@ -16,7 +16,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Consumers {
+pub(crate) struct Consumers {
     /// Only this consumer group.
     #[arg(short = 'g', long = "consumerGroup")]
     group: Option<ConsumerGroup>,
@@ -33,7 +33,7 @@ impl Consumers {
 }
 
 #[derive(Debug, Args)]
-pub struct Producers {
+pub(crate) struct Producers {
     /// Only producers of this topic.
     #[arg(short = 't', long = "topic")]
     topic: Option<Topic>,

@@ -31,7 +31,7 @@ use crate::{
 pub(crate) const DEFAULT_RETRIES: u32 = 16;
 
 #[derive(Debug, Args)]
-pub struct Update {
+pub(crate) struct Update {
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
     /// Only in this cluster.
@@ -130,7 +130,7 @@ impl Update {
 }
 
 #[derive(Debug, Args)]
-pub struct DeleteGroup {
+pub(crate) struct DeleteGroup {
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
     /// Only in this cluster.
@@ -188,7 +188,7 @@ pub(crate) async fn queues(
 }
 
 #[derive(Debug, Args)]
-pub struct Settings {
+pub(crate) struct Settings {
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
 }

@@ -24,7 +24,7 @@ use crate::{
 const BLOCKERS_SHOWN: usize = 10;
 
 #[derive(Debug, Args)]
-pub struct Status {
+pub(crate) struct Status {
     #[arg(short = 'g', long = "consumerGroup")]
     group: ConsumerGroup,
     /// Only this consumer.

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::{admin::session::Session, failure::Failure, output::Report};
 
 #[derive(Debug, Args)]
-pub struct Redrive {
+pub(crate) struct Redrive {
     /// Consumer group whose dead letters are redriven.
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,

@@ -20,7 +20,7 @@ const DEFAULT_LIMIT: u32 = 64;
 const BROKER_LIMIT: u32 = 10_000;
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
     /// Only this topic.

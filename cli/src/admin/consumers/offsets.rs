@@ -41,7 +41,7 @@ struct Options {
 }
 
 #[derive(Debug, Args)]
-pub struct Reset {
+pub(crate) struct Reset {
     #[arg(short = 'g', long = "group")]
     group: ConsumerGroup,
     #[arg(short = 't', long = "topic")]
@@ -109,7 +109,7 @@ async fn broker_name(session: &Session, broker: &str) -> Result<String> {
 }
 
 #[derive(Debug, Args)]
-pub struct Skip {
+pub(crate) struct Skip {
     #[arg(short = 'g', long = "group")]
     group: ConsumerGroup,
     #[arg(short = 't', long = "topic")]

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::output::{Report, Rows};
 
 #[derive(Debug, Args)]
-pub struct Progress {
+pub(crate) struct Progress {
     /// Consumer group [default: one summary line for each].
     #[arg(short = 'g', long = "groupName")]
     group: Option<ConsumerGroup>,

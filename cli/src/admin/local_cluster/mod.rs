@@ -42,7 +42,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
-pub struct LocalCluster {
+pub(crate) struct LocalCluster {
     /// Directory for data and logs; it is kept across restarts.
     #[arg(long = "dataDir", alias = "data-dir", default_value = "data/local-cluster")]
     data_dir: PathBuf,

@@ -24,7 +24,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct ById {
+pub(crate) struct ById {
     /// Only in this topic [default: all topics].
     #[arg(short = 't', long = "topic", alias = "traceTopic")]
     topic: Option<Topic>,

@@ -34,7 +34,7 @@ const MAX_FILTERED: u32 = 1_000_000;
 const MAX_MESSAGES: u32 = 10_000;
 
 #[derive(Debug, Args)]
-pub struct Consume {
+pub(crate) struct Consume {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// Reads as this consumer group, without creating it or changing its offsets.

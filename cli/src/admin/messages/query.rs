@@ -80,7 +80,7 @@ impl ReadOptions {
 }
 
 #[derive(Debug, Args)]
-pub struct ByOffset {
+pub(crate) struct ByOffset {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     #[arg(short = 'b', long = "brokerName")]
@@ -164,7 +164,7 @@ impl QueryRange {
 }
 
 #[derive(Debug, Args)]
-pub struct ByKey {
+pub(crate) struct ByKey {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// One of the keys that the producer gave the message.
@@ -195,7 +195,7 @@ impl ByKey {
 }
 
 #[derive(Debug, Args)]
-pub struct Print {
+pub(crate) struct Print {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// Only this broker.

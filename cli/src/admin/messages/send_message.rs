@@ -14,7 +14,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Send {
+pub(crate) struct Send {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// The body, as text.

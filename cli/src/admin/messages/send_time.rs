@@ -15,7 +15,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Check {
+pub(crate) struct Check {
     /// Topic to send to; the messages stay in it.
     #[arg(short = 't', long = "topic")]
     topic: Topic,

@@ -26,7 +26,7 @@ use crate::{
 type Messages = BTreeMap<(BrokerName, u64), PendingMessage>;
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// Due at this time or later, such as now, +1h, 2026-01-02 or a time that mqadmin printed.

@@ -24,7 +24,7 @@ use crate::{
 const LISTED: usize = 1000;
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     /// Only transactions of this topic.
     #[arg(short = 't', long = "topic")]
     topic: Option<Topic>,
@@ -141,7 +141,7 @@ fn as_json(one: &Transaction) -> Value {
 }
 
 #[derive(Debug, Args)]
-pub struct Resolve {
+pub(crate) struct Resolve {
     /// Transaction id, as txList shows it.
     #[arg(short = 'i', long = "transactionId")]
     id: String,

@@ -19,7 +19,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Export {
+pub(crate) struct Export {
     /// Writes to this file, or to metadata.json in this directory [default: standard output].
     #[arg(short = 'f', long = "filePath")]
     path: Option<PathBuf>,
@@ -97,7 +97,7 @@ async fn add_attributes(session: &Session, all: &mut Value) -> Result<()> {
 }
 
 #[derive(Debug, Args)]
-pub struct Configs {
+pub(crate) struct Configs {
     #[command(flatten)]
     settings: broker_config::Get,
     /// Writes configs.json in this directory [default: standard output].

@@ -21,7 +21,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Import {
+pub(crate) struct Import {
     /// The metadata.json, topic.json or subscriptionGroup.json. All of it is validated before anything
     /// is changed. Topics and consumer groups that exist keep their settings.
     file: PathBuf,

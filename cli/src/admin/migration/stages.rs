@@ -136,7 +136,6 @@ impl Mover<'_> {
                     if rolls_back { self.drain_waits(Side::RaftMq).await? } else { Vec::new() };
                 self.enter_after(waits, Stage::Announced).await
             }
-            _ => Err(refused("its stage is unknown to this mqadmin").into()),
         }
     }
 

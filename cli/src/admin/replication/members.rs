@@ -39,7 +39,7 @@ pub(crate) struct CatchUpTimeout {
 }
 
 #[derive(Debug, Args)]
-pub struct AddLearner {
+pub(crate) struct AddLearner {
     #[command(flatten)]
     group: BrokerArg,
     /// The new node, started with --join and waiting to be added.
@@ -72,7 +72,7 @@ impl AddLearner {
 }
 
 #[derive(Debug, Args)]
-pub struct Promote {
+pub(crate) struct Promote {
     #[command(flatten)]
     group: BrokerArg,
     /// A learner.
@@ -131,7 +131,7 @@ impl RemovalArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct Demote {
+pub(crate) struct Demote {
     #[command(flatten)]
     args: RemovalArgs,
 }
@@ -147,7 +147,7 @@ impl Demote {
 }
 
 #[derive(Debug, Args)]
-pub struct Remove {
+pub(crate) struct Remove {
     #[command(flatten)]
     args: RemovalArgs,
 }
@@ -163,7 +163,7 @@ impl Remove {
 }
 
 #[derive(Debug, Args)]
-pub struct Replace {
+pub(crate) struct Replace {
     #[command(flatten)]
     group: BrokerArg,
     /// The node to remove, usually a dead one.
@@ -205,7 +205,7 @@ impl Replace {
 }
 
 #[derive(Debug, Args)]
-pub struct Update {
+pub(crate) struct Update {
     #[command(flatten)]
     group: BrokerArg,
     /// A member that is already running at its new address, with its data.
@@ -229,7 +229,7 @@ impl Update {
 }
 
 #[derive(Debug, Args)]
-pub struct Drain {
+pub(crate) struct Drain {
     #[command(flatten)]
     group: BrokerArg,
     /// The node to drain. It transfers leadership and does not lead until it restarts.

@@ -27,7 +27,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Status {
+pub(crate) struct Status {
     #[command(flatten)]
     group: BrokerArg,
 }

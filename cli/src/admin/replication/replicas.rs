@@ -27,7 +27,7 @@ use crate::{
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
-pub struct Verify {
+pub(crate) struct Verify {
     /// Only this broker group.
     #[arg(short = 'b', long = "brokerName")]
     broker_name: Option<String>,

@@ -15,7 +15,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct SnapshotNow {
+pub(crate) struct SnapshotNow {
     #[command(flatten)]
     of: BrokerSelector,
     /// Only this node of the broker [default: all of them].

@@ -29,7 +29,7 @@ enum Decision {
 }
 
 #[derive(Debug, Args)]
-pub struct Put {
+pub(crate) struct Put {
     #[command(flatten)]
     target: Target,
     /// User:NAME.
@@ -96,7 +96,7 @@ fn overridden(policies: &[Policy]) -> impl Iterator<Item = String> {
 }
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     #[command(flatten)]
     target: Target,
     /// User:NAME.
@@ -125,7 +125,7 @@ fn done(name: &str, outcome: &str) -> Report {
 }
 
 #[derive(Debug, Args)]
-pub struct Get {
+pub(crate) struct Get {
     #[command(flatten)]
     target: Target,
     /// User:NAME.
@@ -140,7 +140,7 @@ impl Get {
 }
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     target: Target,
     /// Only subjects that contain this.

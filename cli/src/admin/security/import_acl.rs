@@ -19,7 +19,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Import {
+pub(crate) struct Import {
     /// The plain_acl.yml. All of it is validated before anything is changed.
     file: PathBuf,
     #[command(flatten)]

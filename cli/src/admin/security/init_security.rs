@@ -27,7 +27,7 @@ struct Validity {
 }
 
 #[derive(Debug, Args)]
-pub struct Init {
+pub(crate) struct Init {
     /// Directory for the files. No file is overwritten.
     #[arg(long)]
     dir: PathBuf,
@@ -86,7 +86,7 @@ impl Init {
 }
 
 #[derive(Debug, Args)]
-pub struct Issue {
+pub(crate) struct Issue {
     /// The directory with ca.key.
     #[arg(long)]
     dir: PathBuf,

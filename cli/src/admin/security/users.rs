@@ -167,7 +167,7 @@ enum UserStatus {
 }
 
 #[derive(Debug, Args)]
-pub struct Create {
+pub(crate) struct Create {
     #[command(flatten)]
     target: Target,
     /// The access key.
@@ -200,7 +200,7 @@ impl Create {
         .multiple(true)
         .args(["password", "password_file", "user_type", "status"])
 ))]
-pub struct Update {
+pub(crate) struct Update {
     #[command(flatten)]
     target: Target,
     /// The access key.
@@ -230,7 +230,7 @@ impl Update {
 }
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     #[command(flatten)]
     target: Target,
     /// The access key.
@@ -252,7 +252,7 @@ fn done(name: &str, outcome: &str) -> Report {
 }
 
 #[derive(Debug, Args)]
-pub struct Get {
+pub(crate) struct Get {
     #[command(flatten)]
     target: Target,
     /// The access key.
@@ -269,7 +269,7 @@ impl Get {
 }
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     target: Target,
     /// Only users whose name contains this.

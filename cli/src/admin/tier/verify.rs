@@ -99,7 +99,7 @@ pub(crate) async fn first_findings(session: &Session, broker: &str) -> Vec<Strin
     let mut lines: Vec<String> = found.text().lines().map(str::to_owned).collect();
     match result {
         Ok(Ok(())) => {}
-        Ok(Err(caused)) if caused.is_rejected(Cause::TieredStorage) => {}
+        Ok(Err(caused)) if caused.is_rejected(Cause::TierNotSet) => {}
         Ok(Err(CausedFailure { failure, .. })) => {
             lines.push(format!("{broker}: its tiered objects were not checked: {failure}"));
         }

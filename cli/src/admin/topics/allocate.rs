@@ -15,7 +15,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Allocate {
+pub(crate) struct Allocate {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// Consumers to allocate the queues to, comma-separated.
@@ -49,7 +49,7 @@ impl Allocate {
 }
 
 #[derive(Debug, Args)]
-pub struct Clusters {
+pub(crate) struct Clusters {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
 }

@@ -20,7 +20,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct DeleteTopic {
+pub(crate) struct DeleteTopic {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// Only in this cluster.

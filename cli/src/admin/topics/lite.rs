@@ -18,7 +18,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     /// The parent topic.
     #[arg(short = 'p', long = "parentTopic", visible_short_alias = 't', alias = "topic")]
     topic: Topic,

@@ -19,7 +19,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Route {
+pub(crate) struct Route {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
 }

@@ -36,7 +36,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Update {
+pub(crate) struct Update {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// On all brokers of this cluster.
@@ -298,7 +298,7 @@ impl Update {
 }
 
 #[derive(Debug, Args)]
-pub struct UpdatePermission {
+pub(crate) struct UpdatePermission {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// 2: write, 4: read, 6: both.
@@ -386,7 +386,7 @@ pub(crate) async fn list(session: &Session) -> Result<Report> {
 }
 
 #[derive(Debug, Args)]
-pub struct Status {
+pub(crate) struct Status {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
 }

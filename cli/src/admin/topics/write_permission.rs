@@ -21,7 +21,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Wipe {
+pub(crate) struct Wipe {
     /// The broker's name. Its stored messages are still delivered.
     #[arg(short = 'b', long = "brokerName")]
     broker: String,
@@ -56,7 +56,7 @@ impl Wipe {
 }
 
 #[derive(Debug, Args)]
-pub struct Add {
+pub(crate) struct Add {
     /// The broker's name.
     #[arg(short = 'b', long = "brokerName")]
     broker: String,

@@ -5,11 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use proto::admin::{
-    self,
-    admin_server::{Admin, AdminServer},
-    error::Fate,
-};
+use proto::admin::{self, admin_server::AdminServer, error::Fate};
 use proto::{mock::RpcResult, spec::StoredGroup};
 use serde_json::Value;
 use tokio_stream::wrappers::TcpListenerStream;
