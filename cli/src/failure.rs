@@ -2,7 +2,10 @@
 
 use std::{error::Error as StdError, io, process::ExitCode};
 
-use proto::{admin, hop, legacy::refusal::Cause};
+use proto::{
+    admin::{self, error::Cause},
+    hop,
+};
 use thiserror::Error;
 use tonic::{Code, Status};
 
@@ -10,7 +13,7 @@ use tonic::{Code, Status};
 ///
 /// Each message tells the user what to do next; scripts use the exit code instead.
 #[derive(Debug, Error)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// Not applied, and not retryable.
     #[error("refused: {0}")]
     Rejected(String),
@@ -23,7 +26,7 @@ pub enum Failure {
 
 impl Failure {
     /// Converts the optional error of a response.
-    pub fn of(error: Option<admin::Error>) -> Result<(), Self> {
+    pub(crate) fn of(error: Option<admin::Error>) -> Result<(), Self> {
         let Some(error) = error else { return Ok(()) };
         Err(match error.fate() {
             admin::error::Fate::Rejected => Self::Rejected(error.message),
@@ -36,14 +39,14 @@ impl Failure {
     }
 
     /// Converts a gRPC error from the server at `address`.
-    pub fn of_status(status: &Status, address: &str) -> Self {
+    pub(crate) fn of_status(status: &Status, address: &str) -> Self {
         let text = if status.message().is_empty() { "no text" } else { status.message() };
         let text = format!("{address}: {text}");
         match (status.code(), hop::outcome(status)) {
             (_, Some(hop::Outcome::NotDone)) => Self::NotDone(text),
             (_, Some(hop::Outcome::Unknown)) => Self::Unknown(text),
             (Code::Unimplemented, None) => Self::Rejected(format!(
-                "{address} does not serve this; name a NameServer or a broker's client port"
+                "{address} does not serve this; name a NameServer or a broker's client port, of RaftMQ 0.1.5 or later"
             )),
             (
                 Code::InvalidArgument
@@ -64,16 +67,49 @@ impl Failure {
         reason
     }
 
-    pub(crate) fn is_refusal(&self, cause: Cause<'_>) -> bool {
-        matches!(self, Self::Rejected(reason) if cause.is_in(reason))
-    }
-
     /// The same failure of a request that changes nothing, whose outcome cannot be unknown.
     pub(crate) fn for_read(self) -> Self {
         match self {
             Self::Unknown(reason) => Self::NotDone(reason),
             known => known,
         }
+    }
+}
+
+/// A failure with the cause that the server has named, for a caller that acts on the cause.
+///
+/// It is no `Error`, so that it cannot reach [`Kind::of`], which would miss its exit code.
+#[derive(Debug)]
+pub(crate) struct CausedFailure {
+    pub(crate) failure: Failure,
+    cause: Cause,
+}
+
+impl CausedFailure {
+    /// Converts the optional error of a response.
+    pub(crate) fn of(error: Option<admin::Error>) -> Result<(), Self> {
+        let cause = error.as_ref().map_or(Cause::Unspecified, admin::Error::cause);
+        Failure::of(error).map_err(|failure| Self { failure, cause })
+    }
+
+    pub(crate) fn is_rejected(&self, cause: Cause) -> bool {
+        self.cause == cause && matches!(self.failure, Failure::Rejected(_))
+    }
+
+    pub(crate) fn is_not_done(&self, cause: Cause) -> bool {
+        self.cause == cause && matches!(self.failure, Failure::NotDone(_))
+    }
+}
+
+impl From<Failure> for CausedFailure {
+    fn from(failure: Failure) -> Self {
+        Self { failure, cause: Cause::Unspecified }
+    }
+}
+
+impl From<CausedFailure> for Failure {
+    fn from(caused: CausedFailure) -> Self {
+        caused.failure
     }
 }
 
@@ -124,7 +160,7 @@ impl Kind {
 }
 
 /// 1: rejected, or a local error. 3: not applied. 4: unknown outcome. (2 is for usage errors.)
-pub fn exit_code(error: &anyhow::Error) -> ExitCode {
+pub(crate) fn exit_code(error: &anyhow::Error) -> ExitCode {
     ExitCode::from(Kind::of(error).exit_code)
 }
 
@@ -139,6 +175,20 @@ mod tests {
     #[test]
     fn an_answer_without_an_error_is_no_failure() {
         assert!(Failure::of(None).is_ok());
+    }
+
+    #[test]
+    fn a_cause_counts_only_if_it_is_named_and_the_outcome_is_known() {
+        use admin::error::Fate;
+        let user_exists = |fate: Fate, cause: Cause| {
+            let message = "the user exists".into();
+            let error = admin::Error { fate: fate.into(), message, cause: cause.into() };
+            CausedFailure::of(Some(error)).unwrap_err().is_rejected(Cause::UserExists)
+        };
+
+        assert!(user_exists(Fate::Rejected, Cause::UserExists));
+        assert!(!user_exists(Fate::Rejected, Cause::Unspecified));
+        assert!(!user_exists(Fate::Unknown, Cause::UserExists));
     }
 
     #[test]

@@ -11,7 +11,6 @@ use proto::trace::TOOL_CLIENT_PREFIX;
 use proto::{
     ConsumerGroup, TagFilter, Topic,
     admin::{QueryMessagesRequest, QueuePlace, query_messages_request::By},
-    legacy::refusal::Cause,
 };
 use raftmq_client::{
     ClientConfig, FilterExpression, InitialOffset, MessageQueue, MessageView, PullConsumer,
@@ -35,7 +34,7 @@ const MAX_FILTERED: u32 = 1_000_000;
 const MAX_MESSAGES: u32 = 10_000;
 
 #[derive(Debug, Args)]
-pub struct Consume {
+pub(crate) struct Consume {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// Reads as this consumer group, without creating it or changing its offsets.
@@ -190,9 +189,8 @@ impl Consume {
                 ..Default::default()
             };
             awaits |= match query(session, request).await {
-                Err(Failure::NotDone(why)) if Cause::TieredStorage.is_in(&why) => {
-                    bail!(Failure::NotDone(why))
-                }
+                // Without a response, the output could end before an offloaded message.
+                Err(failure @ Failure::NotDone(_)) => bail!(failure),
                 // A consumer need not have the right to query.
                 Err(_) => break,
                 Ok(response) => response.messages.iter().any(|message| message.log_offset == 0),

@@ -23,13 +23,6 @@ pub(crate) trait CallResponse {
     fn error_mut(&mut self) -> Option<&mut admin::Error>;
 }
 
-/// The response of a call that an earlier release may lack.
-impl<T: CallResponse> CallResponse for Option<T> {
-    fn error_mut(&mut self) -> Option<&mut admin::Error> {
-        self.as_mut()?.error_mut()
-    }
-}
-
 macro_rules! responses {
     ($($response:ty),*) => {$(
         impl CallResponse for $response {
@@ -101,14 +94,11 @@ calls! { Idempotent:
     admin::ChangeMembershipRequest => admin::ChangeMembershipResponse,
     admin::DrainRequest => admin::DrainResponse,
     admin::MakeSnapshotRequest => admin::MakeSnapshotResponse,
-    admin::PutAttributesRequest => admin::PutAttributesResponse,
-    admin::PutGroupRequest => admin::PutGroupResponse,
     admin::PutGroupOptionsRequest => admin::PutGroupOptionsResponse,
     admin::ReleaseHandoverRequest => admin::ReleaseHandoverResponse,
     admin::ReleaseRolloutRequest => admin::ReleaseRolloutResponse,
     admin::ResolveTransactionRequest => admin::ResolveTransactionResponse,
     admin::SkipTierObjectRequest => admin::SkipTierObjectResponse,
-    admin::UpdateTopicRequest => admin::UpdateTopicResponse,
     users::ChangeUserRequest => users::ChangeUserResponse,
 }
 
@@ -125,7 +115,6 @@ responses!(
     admin::AlterSpecResponse,
     admin::ImportMessagesResponse,
     admin::PurgeMessagesResponse,
-    admin::PutTopicResponse,
     admin::SkipRetriesResponse
 );
 
@@ -153,12 +142,6 @@ impl CallRequest for admin::PurgeMessagesRequest {
     /// A second attempt would not count the messages that the first one deleted.
     fn effect(&self) -> Effect {
         if self.dry_run { Effect::Read } else { Effect::NotIdempotent }
-    }
-}
-
-impl CallRequest for admin::PutTopicRequest {
-    fn effect(&self) -> Effect {
-        if self.create_only { Effect::NotIdempotent } else { Effect::Idempotent }
     }
 }
 

@@ -36,7 +36,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-pub struct Update {
+pub(crate) struct Update {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// On all brokers of this cluster.
@@ -119,12 +119,6 @@ impl Update {
         let mut request = specs::topic_request(change);
         request.dry_run = self.dry_run;
         let altered = specs::alter(session, request).await?;
-        if self.dry_run && altered.topic_info.is_none() {
-            let address = session.address();
-            bail!(Failure::Rejected(format!(
-                "{address} runs an earlier release, without --dryRun"
-            )));
-        }
 
         let topic = altered.topic_info.unwrap_or_default();
         let deduplication = altered.topic.as_ref().and_then(dedup::of_spec);
@@ -304,7 +298,7 @@ impl Update {
 }
 
 #[derive(Debug, Args)]
-pub struct UpdatePermission {
+pub(crate) struct UpdatePermission {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// 2: write, 4: read, 6: both.
@@ -392,7 +386,7 @@ pub(crate) async fn list(session: &Session) -> Result<Report> {
 }
 
 #[derive(Debug, Args)]
-pub struct Status {
+pub(crate) struct Status {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
 }
