@@ -2,7 +2,7 @@
 
 Measures a steady phase, a kill of the leader and a restart of all consumers, in a network namespace
 that has only the loopback interface. Needs unshare, ip, a JDK 17 or later and Maven.
-Prints Markdown. See docs/testing/benchmarks.md.
+Prints Markdown. See docs/testing/company-benchmark.md.
 """
 
 import argparse

@@ -1,7 +1,7 @@
 """Benchmarks tiered storage on three replicas against MinIO.
 
 Runs in a network namespace that has only the loopback interface. Needs unshare, ip, curl, a JDK 17
-or later and Maven. Prints Markdown. See docs/testing/benchmarks.md.
+or later and Maven. Prints Markdown. See docs/testing/scale.md.
 """
 
 import argparse

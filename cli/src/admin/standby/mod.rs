@@ -1,6 +1,7 @@
 //! Commands for the standbys in a second region.
 
 mod groups;
+mod levels;
 pub(super) mod lost;
 mod missing;
 pub(super) mod promote;

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::groups::{POLL_INTERVAL, Replica, Selection, all_or_none, registered, text_of};
+use super::levels;
 use super::lost::discard::Discard;
 use crate::admin::session::Session;
 use crate::admin::ui::confirmation::Confirmation;
@@ -52,6 +53,7 @@ impl Rejoin {
         all_or_none(
             join_all(replicas.iter().map(|replica| self.ask(session, replica, true))).await,
         )?;
+        levels::check(session, &replicas).await?;
 
         let discard = Discard::of(session, &groups, !self.confirmation.is_given()).await?;
         if !self.force && !discard.objections.is_empty() {
@@ -101,7 +103,9 @@ impl Rejoin {
         replica: &Replica,
         dry_run: bool,
     ) -> Result<(), Failure> {
-        let request = RejoinRequest { dry_run, force: self.force };
+        let mut request = RejoinRequest::default();
+        request.dry_run = dry_run;
+        request.force = self.force;
         replica
             .call(
                 |mut client| async move { client.rejoin(session.operator.request(request)).await },

@@ -1,7 +1,7 @@
 //! The bounds of costs that are measured twice: on a small or young broker group, and later.
 //!
 //! A ratio suits a cost that a user pays in proportion, such as memory. A time of a few milliseconds
-//! can double unnoticed, so it has a fixed bound. `docs/performance/scale.md` lists the reasons.
+//! can double unnoticed, so it has a fixed bound. `docs/testing/scale.md` lists the reasons.
 
 use crate::table::Table;
 

@@ -1,4 +1,4 @@
-//! The measurements, as the Markdown table of `docs/performance/scale.md`.
+//! The measurements, as the Markdown table of `docs/testing/scale.md`.
 
 use std::fmt;
 

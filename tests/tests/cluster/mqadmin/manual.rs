@@ -28,7 +28,7 @@ These pages are generated, with output from a cluster of three nodes: `MQADMIN_W
 const COMMON_HEAD: &str = "
 ## Flags of every command
 
-See also [profiles and failover](mqadmin-connections.md), and [credentials and TLS](security.md#credentials-and-tls-for-the-tools).
+See also [credentials, TLS and profiles](security.md#credentials-and-tls-for-the-tools), and [failover](addresses.md#failover-of-mqadmin).
 ";
 /// The maximum number of output lines shown for a command.
 const LINES: usize = 14;

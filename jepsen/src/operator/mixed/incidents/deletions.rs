@@ -32,9 +32,6 @@ pub(super) async fn apply_wrong_files(site: Site<'_>) -> Result<()> {
         send(mqadmin, topic, BATCH).await?;
     }
 
-    // A release without the flag gets the command that its operators would run.
-    let has_flag = mqadmin.run("apply --keepUnread --help").await? == Outcome::Ok;
-    let command = if has_flag { "apply --keepUnread" } else { "apply" };
     let entry = format!("{}: {{queues: 2, retention: {WRONG_RETENTION}}}", shortened.name);
     let file = site.scratch.join("wrong-spec.yaml");
 
@@ -42,7 +39,7 @@ pub(super) async fn apply_wrong_files(site: Site<'_>) -> Result<()> {
     for (topic, entries) in [(shortened, entry.as_str()), (pruned, "")] {
         fs::write(&file, format!("topics: {{{entries}}}\n"))
             .with_context(|| file.display().to_string())?;
-        let line = format!("{command} -f {} --prune {} --yes", file.display(), topic.name);
+        let line = format!("apply --keepUnread -f {} --prune {} --yes", file.display(), topic.name);
         is_accepted(mqadmin, &line, "found unread messages").await?;
     }
 
