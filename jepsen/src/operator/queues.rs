@@ -124,8 +124,7 @@ async fn make_and_undo(
     }
 }
 
-/// An impatient operator repeats each deletion until the cluster accepts it. Releases before 0.1.1
-/// have no `retireBroker`.
+/// An impatient operator repeats each deletion until the cluster accepts it.
 async fn retire(mqadmin: &Mqadmin<'_>, stages: &Stages) -> Result<()> {
     mqadmin.apply(Action::Close, &format!("wipeWritePerm -b {SECOND} --yes")).await?;
     let delete = async |topic| {
@@ -134,15 +133,7 @@ async fn retire(mqadmin: &Mqadmin<'_>, stages: &Stages) -> Result<()> {
     };
     repeat(async || delete(PAYMENTS).await).await?;
     // Now only the offline groups block the deletion of this topic.
-    let is_deleted = delete(ORDERS).await? == Outcome::Ok;
-    let has_retire_broker = mqadmin.run("retireBroker --help").await? == Outcome::Ok;
-    if !has_retire_broker {
-        stages.advance(Stage::Returned);
-        if !is_deleted {
-            repeat(async || delete(ORDERS).await).await?;
-        }
-        return repeat(async || delete(ARCHIVE).await).await;
-    }
+    delete(ORDERS).await?;
     let line = format!("retireBroker -b {SECOND} --yes");
     let all = TOPICS.map(|topic| Placement { topic, broker: SECOND });
     let retire_broker = async || mqadmin.attempt(Action::Retire, &line, &all).await;

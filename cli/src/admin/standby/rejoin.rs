@@ -103,9 +103,7 @@ impl Rejoin {
         replica: &Replica,
         dry_run: bool,
     ) -> Result<(), Failure> {
-        let mut request = RejoinRequest::default();
-        request.dry_run = dry_run;
-        request.force = self.force;
+        let request = RejoinRequest { dry_run, force: self.force };
         replica
             .call(
                 |mut client| async move { client.rejoin(session.operator.request(request)).await },
