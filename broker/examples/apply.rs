@@ -10,11 +10,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker::command::{
-    Ack, Append, Command, Handle, NewMessage, Outcome, Pick, Pop, PutTopic, TopicConfig,
+use broker_state::machine::{
+    Ack, Append, Command, Handle, NewMessage, Outcome, Pick, Pop, PutTopic, State, TopicConfig,
 };
-use broker::kv::{Durable, Kv, Rocks, RocksConfig};
-use broker::state::State;
+use broker_state::store::{Durable, Kv, Rocks, RocksConfig};
 use bytes::{Bytes, BytesMut};
 use commitlog::position::{LogId, LogOffset};
 use proto::{QueueId, QueueOffset, Topic, v2};
@@ -122,7 +121,7 @@ impl Log {
         let entry =
             Entry { log_id, stamp: 1_700_000_000_000 + self.index, payload: Payload::Batch(batch) };
         self.index += 1;
-        self.state.apply(vec![entry]).unwrap().outcomes.remove(0)
+        self.state.apply_entries(vec![entry]).unwrap().outcomes.remove(0)
     }
 
     fn apply_all(&mut self, commands: &[Bytes], at_once: usize) -> Vec<Outcome> {

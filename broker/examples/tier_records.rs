@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use broker::kv::{Batch, Durable, Family, Kv, Rocks, RocksConfig};
+use broker_state::store::{Batch, Durable, Family, Kv, Rocks, RocksConfig};
 use prost::encoding::{fixed32, fixed64, uint64};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::sleep;

@@ -13,12 +13,9 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail};
-use broker::{
-    config::{Args, Command, Convert, EffectiveConfig},
-    internal::{self, ServerError},
-    server::Server,
-};
-use clap::{CommandFactory, FromArgMatches};
+use broker::{Server, ServerError, runtime_builder};
+use broker_service::settings::{Args, Command, EffectiveConfig, TracingFormat};
+use clap::Parser;
 use gateway_core::{
     LogLevel,
     internal::supervisor::{self, Failure},
@@ -55,15 +52,12 @@ struct InvalidSettings(String);
 fn main() -> ExitCode {
     gateway_core::exit_on_panic();
     proto::build_info::set_commit(option_env!("RAFTMQ_COMMIT"));
-    // `Command` is a released exhaustive enum.
-    let matches = Args::command().subcommand(Convert::command()).get_matches();
-    if let Some(flags) = matches.subcommand_matches("convert") {
-        end(Convert::from_arg_matches(flags).unwrap_or_else(|error| error.exit()).run());
-    }
-    let mut args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+
+    let mut args = Args::parse();
     let ended = match args.command.take() {
         Some(Command::Inspect(inspect)) => inspect.run(),
         Some(Command::Restore(restore)) => restore.run().map(|()| ExitCode::SUCCESS),
+        Some(Command::Convert(convert)) => end(convert.run()),
         None => end(serve(&args)),
     };
     ended.unwrap_or_else(|error| end(Err(error)))
@@ -91,7 +85,8 @@ fn failure_of(error: &anyhow::Error) -> Failure {
 fn serve(args: &Args) -> anyhow::Result<()> {
     let (effective, warnings) = EffectiveConfig::load(args, layers::environment())
         .context(InvalidSettings("settings".into()))?;
-    let (filter, as_json) = effective.tracing();
+    let filter = &effective.config.tracing.filter;
+    let as_json = effective.config.tracing.format == TracingFormat::Json;
     let log = logging::start(filter, as_json)
         .context(InvalidSettings(format!("tracing.filter = {filter:?}")))?;
     if !args.print_config {
@@ -105,7 +100,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
         return Ok(io::stdout().write_all(effective.print().as_bytes())?);
     }
     listener::raise_open_file_limit();
-    let workers = start_threads("broker", effective.workers())?;
+    let workers = start_threads("broker", effective.config.workers)?;
     let core = start_threads("raft-core", 1)?;
     let control = start_threads("raft-control", 1)?;
     let runtimes = Runtimes::new(core.handle().clone(), control.handle().clone());
@@ -146,7 +141,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
 }
 
 fn start_threads(name: &str, count: usize) -> anyhow::Result<Runtime> {
-    internal::runtime_builder(name, count).build().context("start threads")
+    runtime_builder(name, count).build().context("start threads")
 }
 
 fn is_corrupt_state(error: &anyhow::Error) -> bool {
@@ -206,7 +201,7 @@ async fn run(
     // Startup may wait for other replicas. A signal aborts it, which is equivalent to a kill.
     let start = async {
         Server::check_broker_name(&effective).await?;
-        anyhow::Ok(internal::start(runtimes, effective, log).await?)
+        anyhow::Ok(Server::start(runtimes, effective, log).await?)
     };
     let started = tokio::select! {
         started = start => Some(started?),
@@ -222,7 +217,7 @@ async fn run(
         tracing::debug!(error = %ErrorChain(&error), "the pages that start-up used stay resident");
     }
     let ended = tokio::select! {
-        error = internal::wait_for_failure(&mut server) => Err(anyhow::Error::from(error)),
+        error = server.failed() => Err(anyhow::Error::from(error)),
         reason = supervisor::start_failure() => Err(anyhow!(reason)),
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),

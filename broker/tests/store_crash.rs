@@ -11,11 +11,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker::command::{
-    Append, Command, Handle, NewMessage, Outcome, Pick, Pop, PutTopic, TopicConfig,
+use broker_state::machine::{
+    Append, Command, Handle, NewMessage, Outcome, Pick, Pop, PutTopic, State, TopicConfig,
 };
-use broker::kv::{Kv, Rocks, RocksConfig};
-use broker::state::State;
+use broker_state::store::{Kv, Rocks, RocksConfig};
 use bytes::{Bytes, BytesMut};
 use commitlog::position::{LogId, LogOffset};
 use proto::{QueueId, QueueOffset, Topic, v2};
@@ -129,7 +128,7 @@ fn a_killed_broker_comes_back_as_it_was_with_little_to_repeat() {
     let mut state = open(&live);
     let mut expected = vec![];
     for entries in log.chunks(4) {
-        expected.extend(state.apply(entries.to_vec()).unwrap().outcomes);
+        expected.extend(state.apply_entries(entries.to_vec()).unwrap().outcomes);
     }
     // Copying a manifest while it grows would tear it, so wait until the flushes complete.
     let deadline = Instant::now() + Duration::from_secs(20);
@@ -140,7 +139,8 @@ fn a_killed_broker_comes_back_as_it_was_with_little_to_repeat() {
     let mut again = open(&killed);
     let applied = again.applied().expect("flushes got through").index.0;
     let replayed = log.len() as u64 - 1 - applied;
-    let outcomes = again.apply(log[usize::try_from(applied).unwrap() + 1..].to_vec()).unwrap();
+    let outcomes =
+        again.apply_entries(log[usize::try_from(applied).unwrap() + 1..].to_vec()).unwrap();
 
     assert!(replayed > 0, "a kill loses what was not flushed");
     assert!(replayed < 2000, "{replayed} entries had to be applied again");
@@ -189,7 +189,7 @@ fn a_planned_stop_leaves_nothing_to_apply_again() {
     let log = log(40);
     let dir = tempfile::tempdir().unwrap();
     let mut state = open(dir.path());
-    let outcomes = state.apply(log).unwrap().outcomes;
+    let outcomes = state.apply_entries(log).unwrap().outcomes;
     let digest = state.digest();
     state.flush().unwrap();
     drop(state);
@@ -200,11 +200,11 @@ fn a_planned_stop_leaves_nothing_to_apply_again() {
     let Outcome::Popped { granted } = &outcomes[39][1] else { panic!("a pop") };
     let last = granted.last().unwrap();
     let handle = Handle { queue: last.queue, offset: last.offset, delivery: last.delivery };
-    let ack = broker::command::Ack {
+    let ack = broker_state::machine::Ack {
         group: "audit".parse().unwrap(),
         topic: topic(),
         handles: vec![handle],
     };
-    let acked = state.apply(vec![entry(40, &[Command::Ack(ack)])]).unwrap().outcomes;
-    assert_eq!(acked, [[Outcome::Acked(vec![broker::command::AckOutcome::Acked])]]);
+    let acked = state.apply_entries(vec![entry(40, &[Command::Ack(ack)])]).unwrap().outcomes;
+    assert_eq!(acked, [[Outcome::Acked(vec![broker_state::machine::AckOutcome::Acked])]]);
 }

@@ -4,12 +4,12 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use broker::kv::{Batch, Durable, Family, Kv, Rocks, RocksConfig};
+use broker_state::store::{Batch, Durable, Family, Kv, Rocks, RocksConfig};
 use tests::file_system::Mount;
 
 const MIB: u64 = 1 << 20;
 
-fn write(store: &Rocks, key: u64, value: &[u8]) -> Result<(), broker::kv::Error> {
+fn write(store: &Rocks, key: u64, value: &[u8]) -> Result<(), broker_state::store::Error> {
     let mut batch = Batch::default();
     batch.put(Family::State, &key.to_be_bytes(), value);
     store.write(&batch)

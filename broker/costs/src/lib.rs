@@ -13,9 +13,6 @@
     reason = "the suites use a part of the broker"
 )]
 
-// The sources name the macros of `broker-state` by that crate.
-extern crate self as broker_state;
-
 mod commands;
 mod services;
 mod tenant;
@@ -34,12 +31,8 @@ mod offline;
 mod operations;
 #[path = "../../service/src/replica/mod.rs"]
 mod replica;
-#[path = "../../service/src/service_compat/mod.rs"]
-mod service_compat;
 #[path = "../../service/src/settings/mod.rs"]
 mod settings;
-#[path = "../../state/src/state_compat/mod.rs"]
-mod state_compat;
 #[path = "../../state/src/store/mod.rs"]
 mod store;
 #[path = "../../service/src/tier/mod.rs"]

@@ -13,7 +13,7 @@ use tracing::info;
 use crate::{node, operations::Broker};
 
 /// Follows role changes until consensus stops.
-pub async fn follow(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
+pub async fn follow_leadership(broker: Arc<Broker>, mut role: watch::Receiver<Role>) {
     // A replica must know the replicated settings before it leads: a planned switch checks that.
     let settings = Arc::clone(&broker.replica).follow_live_settings();
     let _follows_settings = JoinSet::from_iter([settings.boxed()]);

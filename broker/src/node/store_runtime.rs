@@ -15,8 +15,9 @@ pub(super) struct StoreRuntime(Option<Runtime>);
 
 impl StoreRuntime {
     pub(super) fn new(name: &str, workers: usize) -> io::Result<Self> {
-        let runtime =
-            threads::builder(name, workers).max_blocking_threads(MAX_BLOCKING_THREADS).build()?;
+        let runtime = threads::runtime_builder(name, workers)
+            .max_blocking_threads(MAX_BLOCKING_THREADS)
+            .build()?;
         Ok(Self(Some(runtime)))
     }
 

@@ -11,7 +11,7 @@ const MAX_BLOCKING_THREADS: usize = 512;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A runtime with this many worker threads.
-pub fn builder(name: &str, workers: usize) -> Builder {
+pub fn runtime_builder(name: &str, workers: usize) -> Builder {
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(workers).thread_name(name).enable_all();
     builder.max_blocking_threads(MAX_BLOCKING_THREADS).thread_keep_alive(IDLE_TIMEOUT);

@@ -194,7 +194,7 @@ async fn what_an_outage_left_behind_comes_in_order_and_no_faster_than_allowed() 
     .await;
     let mut expected: Vec<u64> = (0..COUNT).collect();
     expected.sort_by_key(|n| (due(*n), *n));
-    let number = |entry: &broker::state::QueueEntry| -> u64 {
+    let number = |entry: &broker_state::machine::QueueEntry| -> u64 {
         let body = view.message(entry.position, entry.len).unwrap().body;
         str::from_utf8(&body).unwrap().parse().unwrap()
     };

@@ -6,13 +6,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use broker::{
-    config::{Config, Peers, PerListener, Size},
-    internal::has_recorded_limits,
-    server::Server,
+use broker::{Server, ServerError};
+use broker_service::{
+    replica::deletion_limits::has_recorded_limits,
+    settings::{Config, Peers, PerListener, Size},
 };
+use gateway_core::LogLevel;
 use proto::{Timestamp, clock::wall_now};
-use raft::Role;
+use raft::{Role, Runtimes};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -60,6 +61,7 @@ impl Node {
         let value = Some("0s".to_owned());
         self.server
             .broker()
+            .replica
             .put_live_setting(key, value, 0, Instant::now() + TIMEOUT)
             .await
             .unwrap();
@@ -67,7 +69,7 @@ impl Node {
     }
 
     async fn started(config: Config, dir: TempDir) -> Node {
-        let server = Box::pin(Server::start(config.clone())).await.unwrap();
+        let server = start(config.clone()).await.unwrap();
         let mut role = server.broker().role();
         within("the node leads", role.wait_for(Role::is_leader)).await.unwrap();
         Node { server, config, dir }
@@ -143,6 +145,10 @@ impl Node {
         server.stop().await;
         (config, dir)
     }
+}
+
+pub(crate) async fn start(config: Config) -> Result<Server, ServerError> {
+    Server::start(Runtimes::current(), config.into(), LogLevel::default()).await
 }
 
 pub(crate) fn config(dir: &Path) -> Config {

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use broker_service::operations::delivery::tasks::auto_renew::renew_until;
 use futures::{StreamExt, stream::FuturesUnordered};
 use proto::{Timestamp, v2, v2::ReceiveMessageRequest};
 
@@ -63,7 +64,7 @@ async fn abandon_response(client: &Client, poll: ReceiveMessageRequest) {
 /// Waits until no response is unconfirmed.
 async fn wait_until_confirmed(node: &Node) {
     eventually("no answer is on its way", || async {
-        (node.server().broker().unconfirmed_responses() == 0).then_some(())
+        (node.server().broker().delivery.unconfirmed_responses() == 0).then_some(())
     })
     .await;
 }
@@ -112,7 +113,8 @@ async fn a_long_worker_beside_polls_that_it_gives_up_keeps_its_message() {
     abandon_response(&client, renewed("g")).await;
     let broker = node.server().broker();
     let far = Timestamp(u64::MAX);
-    let held = || broker.view().renewal_candidates(far, 9, |client| broker.trusted_since(client));
+    let held =
+        || broker.view().renewal_candidates(far, 9, |client| broker.delivery.trusted_since(client));
     let other = node.client("other").await;
     let rest = within("the rest comes again", other.receive_all("g", "t", MANY)).await;
     assert!(rest.iter().all(|m| system(m).message_id != "id-0"), "only what was given up");
@@ -120,7 +122,7 @@ async fn a_long_worker_beside_polls_that_it_gives_up_keeps_its_message() {
     assert_eq!(held().len(), 1, "the first message is renewed");
     let before = held()[0].due;
     tokio::time::sleep(Duration::from_millis(5)).await;
-    broker::tasks::renew_until(broker, far).await;
+    renew_until(&broker.delivery, far).await;
     assert!(held()[0].due > before);
     client.ack("g", "t", &mine.messages).await;
     assert_eq!(held(), []);

@@ -120,7 +120,7 @@ async fn a_disk_that_is_nearly_full_refuses_sends_and_serves_the_rest() {
     .await;
     let client = node.client("c").await;
     send(&client, "stored").await;
-    let config = node.server().broker().disk().space();
+    let config = node.server().broker().replica.disk().space();
     assert!(config.total > 0, "the disk was looked at");
     let node = node
         .restart_with(|config| {

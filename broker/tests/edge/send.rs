@@ -139,7 +139,7 @@ async fn an_unknown_topic_is_refused_unless_topics_are_created_on_use() {
 #[tokio::test]
 async fn too_many_bytes_at_once_are_refused_and_nothing_is_done() {
     let node = Node::with(|config| {
-        config.limits.send_bytes = broker::config::Size(1);
+        config.limits.send_bytes = broker_service::settings::Size(1);
     })
     .await;
     let client = node.client("p").await;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use broker_service::operations::delivery::tasks::auto_renew::renew_until;
 use futures::stream;
 use proto::{
     admin::{ListConnectionsRequest, ListConnectionsResponse},
@@ -110,7 +111,7 @@ async fn a_living_clients_delivery_is_renewed() {
     // Renewals come 45 s before expiry, which this test does not wait for, so it triggers one.
     let later = proto::clock::wall_now().plus(Duration::from_secs(61));
     assert_eq!(held(later).len(), 1, "it is due for renewal within a minute");
-    broker::tasks::renew_until(broker, later).await;
+    renew_until(&broker.delivery, later).await;
     assert!(held(far)[0].due >= due);
     node.stop().await;
 }
@@ -125,13 +126,15 @@ async fn a_delivery_that_may_be_lost_is_not_renewed() {
     client.receive(renewed).await;
     let broker = node.server().broker();
     let far = proto::Timestamp(u64::MAX);
-    let held = || broker.view().renewal_candidates(far, 10, |client| broker.trusted_since(client));
+    let held = || {
+        broker.view().renewal_candidates(far, 10, |client| broker.delivery.trusted_since(client))
+    };
     let due = held()[0].due;
     // As after the crash of an access point.
     let id: proto::ClientId = "c".parse().unwrap();
-    broker.mark_unconfirmed([id]);
+    broker.delivery.mark_unconfirmed([id]);
     assert_eq!(held(), []);
-    broker::tasks::renew_until(broker, far).await;
+    renew_until(&broker.delivery, far).await;
     let all = broker.view().renewal_candidates(far, 10, |_| proto::Timestamp(0));
     assert_eq!(all[0].due, due, "it ends when it would have ended");
     node.stop().await;

@@ -2,17 +2,14 @@
 
 use std::process::Command;
 
-use broker::{
-    config::{Args, EffectiveConfig, PerListener},
-    internal,
-    server::{Server, ServerError},
-};
+use broker::{Server, ServerError};
+use broker_service::settings::{Args, EffectiveConfig, PerListener};
 use clap::Parser;
 use gateway_core::LogLevel;
 use raft::{Role, Runtimes};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::harness::{Node, config, free_addr};
+use crate::harness::{Node, config, free_addr, start};
 
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
@@ -31,34 +28,28 @@ async fn a_port_in_use_is_named() {
     let address = taken.local_addr().unwrap().to_string();
     let mut settings = config(dir.path());
     settings.listen = PerListener(vec![address.clone()]);
-    let error = Server::start(settings).await.unwrap_err();
+    let error = start(settings).await.unwrap_err();
     assert!(matches!(error, ServerError::Listen { key: "listen", .. }));
     assert!(chain(&error).contains(&address), "{}", chain(&error));
 }
 
 #[tokio::test]
-async fn a_failed_restore_is_no_error_of_the_data_directory_except_in_the_released_enum() {
+async fn a_failed_restore_names_its_setting() {
     let dir = tempfile::tempdir().unwrap();
-    // The aborted tasks of a failed start hold its directory's lock for a moment longer.
-    let settings = |data_dir: &str| {
-        let args = Args::parse_from([
-            "broker",
-            "--broker-name=broker-a",
-            &format!("--raft-peers=1={}", free_addr()),
-            &format!("--listen={}", free_addr()),
-            &format!("--data-dir={}/{data_dir}", dir.path().display()),
-            &format!("--set=restore.from=file://{}/absent", dir.path().display()),
-        ]);
-        EffectiveConfig::load(&args, []).unwrap().0
-    };
-    let start = internal::start(Runtimes::current(), settings("first"), LogLevel::default());
-    let error = start.await.unwrap_err();
-    assert!(matches!(error, internal::ServerError::Backup { .. }), "{error:?}");
-    assert!(chain(&error).contains("restore.from"), "{}", chain(&error));
+    let args = Args::parse_from([
+        "broker",
+        "--broker-name=broker-a",
+        &format!("--raft-peers=1={}", free_addr()),
+        &format!("--listen={}", free_addr()),
+        &format!("--data-dir={}/data", dir.path().display()),
+        &format!("--set=restore.from=file://{}/absent", dir.path().display()),
+    ]);
+    let (settings, _) = EffectiveConfig::load(&args, []).unwrap();
 
-    let released = Server::start_with(settings("second"), LogLevel::default()).await.unwrap_err();
-    assert!(matches!(released, ServerError::DataDir(_)), "{released:?}");
-    assert!(chain(&released).contains("restore.from"), "{}", chain(&released));
+    let error =
+        Server::start(Runtimes::current(), settings, LogLevel::default()).await.unwrap_err();
+    assert!(matches!(error, ServerError::Backup { .. }), "{error:?}");
+    assert!(chain(&error).contains("restore.from"), "{}", chain(&error));
 }
 
 #[tokio::test]
@@ -66,7 +57,7 @@ async fn a_directory_in_use_is_named() {
     let node = Node::start().await;
     let mut settings = config(&node.data_dir());
     settings.data_dir = node.data_dir();
-    let error = Server::start(settings).await.unwrap_err();
+    let error = start(settings).await.unwrap_err();
     assert!(matches!(error, ServerError::DataDir(_)), "{error:?}");
     assert!(error.to_string().contains("in use"), "{error}");
     node.stop().await;
@@ -76,13 +67,13 @@ async fn a_directory_in_use_is_named() {
 async fn a_directory_of_another_node_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let settings = config(dir.path());
-    let server = Server::start(settings.clone()).await.unwrap();
+    let server = start(settings.clone()).await.unwrap();
     let mut role = server.broker().role();
     role.wait_for(Role::is_leader).await.unwrap();
     server.stop().await;
     let mut other = settings;
     other.broker_name = "broker-b".into();
-    let error = Server::start(other).await.unwrap_err();
+    let error = start(other).await.unwrap_err();
     let text = chain(&error);
     assert!(text.contains("broker-a") && text.contains("broker-b"), "{text}");
 }

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use broker::command::{
+use broker_state::machine::{
     CloseQueues, Command, DeleteGroup, DeleteTopic, Expire, GroupConfig, Outcome, PutGroup,
-    PutQuota, PutRetention, PutSetting, Quota, QuotaTarget, RaiseLevel, Rejection, Retention,
-    RetireTopic, Setting, SettingKey, SettingKind, SwitchGroup, level,
+    PutQuota, PutRetention, PutSetting, Quota, QuotaTarget, Rejection, Retention, RetireTopic,
+    Setting, SettingKey, SettingKind, State, SwitchGroup,
+    base::level::{self, RaiseLevel},
 };
-use broker::state::State;
 use proptest::prelude::*;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 

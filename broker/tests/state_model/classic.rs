@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use broker::command::{
+use broker_state::machine::{
     AppendDeadLetter, Command, CommitOffset, FollowReset, NewMessage, Outcome, QueueLocks,
-    Rejection, ResetOffsets, ResetTo,
+    Rejection, ResetOffsets, ResetTo, State,
 };
-use broker::state::State;
 use proptest::prelude::*;
 use proto::{ClientId, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp};
 

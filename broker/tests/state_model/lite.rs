@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::command::{
+use broker_state::machine::{
     Ack, AckOutcome, Append, AppendResult, Attributes, ChangeInvisible, Command, FifoFresh,
     FifoPick, FifoRedelivery, Granted, Handle, LiteAction, LiteCommand, LiteRejection, LiteStart,
     NewMessage, Outcome, PopFifo, PutTopic, Rejection, SyncLite, TopicConfig,

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use broker::command::{
-    Command, Mark, Outcome, PutLiveSetting, PutUser, RaiseLevel, Rejection, level,
+use broker_state::machine::{
+    Command, Digest, Mark, Outcome, PutLiveSetting, PutUser, Rejection, State,
+    base::level::{self, RaiseLevel},
 };
-use broker::state::{Digest, State};
 use commitlog::position::LogIndex;
 use proptest::prelude::*;
 use proto::users::{Account, Record};

@@ -21,7 +21,7 @@ mod steps;
 mod timers;
 mod transactions;
 
-use broker::command::{AckOutcome, Outcome, RecallOutcome, Rejection, ScheduleResult};
+use broker_state::machine::{AckOutcome, Outcome, RecallOutcome, Rejection, ScheduleResult};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::{FileFailurePersistence, TestRunner};
@@ -70,6 +70,8 @@ fn reached(logs: &[Log]) -> [usize; 15] {
             | Outcome::Carried { .. }
             | Outcome::TransactionsExpired { .. }
             | Outcome::LiteSynced { .. }
+            | Outcome::Deduplicated(_)
+            | Outcome::CommittedRepeat { .. }
             | Outcome::Done
             | Outcome::Rejected(_) => vec![],
         };

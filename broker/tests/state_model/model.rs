@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::administration::Administration;
-use broker::command::{
+use broker_state::machine::{
     Ack, AckOutcome, Append, AppendResult, ChangeInvisible, Command, Granted, GroupConfig, Handle,
-    NewMessage, Outcome, Pop, PutGroup, PutTopic, Rejection, Release, Renew, Requeue, TopicConfig,
+    NewMessage, Outcome, Pop, PutGroup, PutTopic, QueueEntry, Rejection, Release, Renew, Requeue,
+    Reset, TopicConfig,
 };
-use broker::kv::reset::Reset;
-use broker::state::QueueEntry;
 use commitlog::position::{LogIndex, LogOffset};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, v2};
 
@@ -124,7 +123,7 @@ impl Model {
             Command::ChangeInvisible(c) => self.change_invisible(at, c),
             Command::Renew(c) => self.renew(at, c),
             Command::Release(c) => self.release(at, c),
-            Command::GiveBack(c) => self.requeue(at, c),
+            Command::Requeue(c) => self.requeue(at, c),
             Command::AppendDelayed(c) => self.append_delayed(at, c),
             Command::Fire(c) => Ok(self.fire(at, *c)),
             Command::Recall(c) => self.recall(at, c),
@@ -150,7 +149,7 @@ impl Model {
             Command::PutRetention(c) => self.put_retention(c),
             Command::Expire(c) => self.expire(c),
             Command::CloseQueues(c) => self.close_queues(c),
-            Command::Carry(c) => Ok(self.relocate(at, c)),
+            Command::Relocate(c) => Ok(self.relocate(at, c)),
             Command::ExpireTransactions(c) => Ok(self.expire_transactions(c)),
             Command::PutSetting(c) => self.put_setting(at.delivery, c),
             Command::RetireTopic(c) => self.retire_topic(c),
@@ -161,9 +160,7 @@ impl Model {
                 self.has_latest_level = true;
                 Ok(Outcome::Done)
             }
-            Command::DeadLetterExpired(_) | Command::RedriveToGroup(_) | Command::Lite(_) => {
-                unreachable!("no step generates it")
-            }
+            command => unreachable!("no step generates {command:?}"),
         };
         result.unwrap_or_else(Outcome::Rejected)
     }

@@ -1,10 +1,9 @@
 //! The model and random steps for offset commits and resets.
 
-use broker::command::{
-    Command, CommitOffset, FollowReset, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo,
+use broker_state::machine::{
+    Command, CommitOffset, Consumption, FollowReset, Outcome, QueueReset, Rejection, Reset,
+    ResetOffsets, ResetTo, State,
 };
-use broker::kv::reset::Reset;
-use broker::state::{Consumption, State};
 use proptest::prelude::*;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use broker::command::{
-    DeadLetter, FifoPick, FifoRedelivery, Granted, Outcome, PopFifo, Redrive, Rejection,
-    TopicConfig,
+use broker_state::machine::{
+    DeadLetter, FifoPick, FifoRedelivery, Granted, Outcome, PopFifo, QueueEntry, Redrive,
+    Rejection, TopicConfig,
 };
-use broker::state::QueueEntry;
 use proto::{QueueId, QueueOffset, Timestamp, Topic, v2};
 
 use crate::model::{ApplyContext, Held, Model, ProgressKey, TopicModel};

@@ -1,6 +1,8 @@
 //! Random steps for FIFO deliveries, dead letters and redrives.
 
-use broker::command::{Command, DeadLetter, FifoFresh, FifoPick, FifoRedelivery, PopFifo, Redrive};
+use broker_state::machine::{
+    Command, DeadLetter, FifoFresh, FifoPick, FifoRedelivery, PopFifo, Redrive,
+};
 use proptest::prelude::*;
 use proto::{QueueId, QueueOffset};
 

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker::kv::{Kv, Memory, Rocks, RocksConfig};
-use broker::state::{Digest, State};
+use broker_state::machine::{Digest, State};
+use broker_state::store::{Kv, Memory, Rocks, RocksConfig};
 use proptest::prelude::*;
 use proto::{QueueId, QueueOffset, Timestamp};
 use raft::Payload;
@@ -108,7 +108,7 @@ impl<'a> Replica<'a> {
         let next = self.next();
         let end = (next + count).min(self.log.entries.len());
         let entries = self.log.entries[next..end].to_vec();
-        let applied = self.state.as_mut().unwrap().apply(entries).unwrap();
+        let applied = self.state.as_mut().unwrap().apply_entries(entries).unwrap();
         assert_eq!(applied.outcomes, self.log.outcomes[next..end], "entries {next}..{end}");
     }
 

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use broker::command::{
-    Command, ExpireTransactions, Outcome, Reference, Relocate, RelocatedMessage, TimerId,
+use broker_state::machine::{
+    Command, ExpireTransactions, Outcome, Reference, ReferenceCursor, Relocate, RelocatedMessage,
+    State, TimerId,
 };
-use broker::state::{ReferenceCursor, State};
 use bytes::Bytes;
 use commitlog::position::LogOffset;
 use proptest::prelude::*;
@@ -30,7 +30,7 @@ pub(crate) struct LiveReference {
 
 #[derive(Debug, Clone)]
 pub(crate) enum Step {
-    Carry {
+    Relocate {
         which: Vec<Index>,
         /// Relocate everything in the oldest segment instead.
         oldest: bool,
@@ -46,14 +46,14 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
     let which = || prop::collection::vec(any::<Index>(), 1..6);
     prop_oneof![
         4 => (which(), any::<bool>(), prop::bool::weighted(0.1))
-            .prop_map(|(which, oldest, wrong)| Step::Carry { which, oldest, wrong }),
+            .prop_map(|(which, oldest, wrong)| Step::Relocate { which, oldest, wrong }),
         1 => which().prop_map(|which| Step::ExpireTransactions { which }),
     ]
 }
 
 pub(crate) fn resolve(step: &Step, model: &Model) -> Command {
     match step {
-        Step::Carry { which, oldest, wrong } => {
+        Step::Relocate { which, oldest, wrong } => {
             let all = model.live();
             let first = all.iter().map(|live| live.position / SEGMENT).min();
             let chosen: Vec<&LiveReference> = match (all.is_empty(), oldest) {
@@ -72,7 +72,7 @@ pub(crate) fn resolve(step: &Step, model: &Model) -> Command {
                 references,
                 bytes: Bytes::from(vec![b'x'; usize::try_from(len).unwrap()]),
             });
-            Command::Carry(Relocate { messages: messages.collect() })
+            Command::Relocate(Relocate { messages: messages.collect() })
         }
         Step::ExpireTransactions { which } => Command::ExpireTransactions(ExpireTransactions {
             transactions: which.iter().map(|which| model.transactions.some(which, false)).collect(),

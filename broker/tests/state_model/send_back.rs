@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use broker::command::{
-    AppendResult, Command, DeleteTopic, Expire, Fire, NewMessage, Outcome, PutTopic, Redrive,
-    Rejection, Retry, SendBack, TopicConfig, dead_letter_topic,
+use broker_state::machine::{
+    AppendResult, Command, DeleteTopic, Expire, Fire, NewMessage, Outcome, PutTopic, QueueEntry,
+    Redrive, Rejection, Retry, SendBack, State, TopicConfig, dead_letter_topic,
 };
-use broker::state::{QueueEntry, State};
 use proptest::prelude::*;
 use proto::remoting::retry_topic;
 use proto::{QueueId, QueueOffset, Topic, v2};
@@ -130,7 +129,7 @@ pub(crate) fn check(state: &State, model: &Model) {
                 let entry = model.held_entry(&place);
                 assert_eq!(state.entry(topic, queue, offset).unwrap(), entry.ok(), "{place:?}");
                 let retry = entry.map(|_| model.retries.get(&place).cloned());
-                assert_eq!(state.retry(topic, queue, offset).unwrap(), retry, "{place:?}");
+                assert_eq!(state.retry_record(topic, queue, offset).unwrap(), retry, "{place:?}");
             }
         }
     }

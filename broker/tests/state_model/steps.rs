@@ -3,7 +3,7 @@
 //! Steps refer to topics, groups and clients by small numbers, so that they interact. Most handles
 //! and offsets are taken from the model's state at that point.
 
-use broker::command::{
+use broker_state::machine::{
     Ack, Append, Backoff, ChangeInvisible, Command, GroupConfig, Handle, NewMessage, Outcome, Pick,
     Pop, PutGroup, PutTopic, Redelivery, Release, Renew, Requeue, RequeuedDelivery, ResetTo,
     TopicConfig,
@@ -96,7 +96,7 @@ pub(crate) enum Step {
     },
     /// Deliveries of the first handle's group and topic, each with the attempt count to restore and
     /// whether to use a stale delivery time.
-    GiveBack {
+    Requeue {
         back: Vec<(HandleStep, u32, bool)>,
     },
     Commit {
@@ -226,7 +226,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         1 => (groups, clients, ms())
             .prop_map(|(group, client, after_ms)| Step::Release { group, client, after_ms }),
         1 => prop::collection::vec((handle_step(), 0..3_u32, prop::bool::weighted(0.1)), 1..5)
-            .prop_map(|back| Step::GiveBack { back }),
+            .prop_map(|back| Step::Requeue { back }),
         1 => prop::sample::select(vec![60_000, 600_000, 4_000_000])
             .prop_map(|ms| Step::Wait { ms }),
         5 => transaction_step().prop_map(Step::Transaction),
@@ -377,7 +377,7 @@ fn resolve(step: &Step, model: &Model, now: u64) -> Option<Command> {
         Step::Release { group: g, client: c, after_ms } => {
             Command::Release(Release { client: client(c), group: group(g), after_ms })
         }
-        Step::GiveBack { back } => requeue(&back, model),
+        Step::Requeue { back } => requeue(&back, model),
         Step::Transaction(step) => step.command(model),
     })
 }
@@ -392,7 +392,7 @@ fn requeue(back: &[(HandleStep, u32, bool)], model: &Model) -> Command {
         RequeuedDelivery { handle, since, attempt: *attempt }
     };
     let deliveries = back.iter().map(returned).collect();
-    Command::GiveBack(Requeue { group: at.0.clone(), topic: at.1.clone(), deliveries })
+    Command::Requeue(Requeue { group: at.0.clone(), topic: at.1.clone(), deliveries })
 }
 
 pub(crate) fn new_message(step: &MessageStep) -> NewMessage {

@@ -1,10 +1,9 @@
 //! A naive model of delayed messages: a list of every timer ever set.
 
-use broker::command::{
+use broker_state::machine::{
     AppendDelayed, Command, DelayedMessage, Fire, NewMessage, Outcome, Recall, RecallOutcome,
-    Rejection, Retry, ScheduleResult, SendBack, TimerId,
+    Rejection, Retry, ScheduleResult, SendBack, State, TimerId,
 };
-use broker::state::State;
 use commitlog::position::LogOffset;
 use proptest::prelude::*;
 use proptest::sample::Index;

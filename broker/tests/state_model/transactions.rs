@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker::command::{
+use broker_state::machine::{
     AppendHalf, CheckTransactions, Command, EndTransaction, Orphan, Outcome, ParkTransactions,
     Reference, Rejection, Resolver, Verdict,
 };

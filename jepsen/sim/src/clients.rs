@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use broker::command::{Command, Expire, Outcome};
-use broker::registration::Registration;
-use broker::state::{QueueEntry, SharedState};
+use broker::Registration;
+use broker_service::api::admin::standby::failover_commands;
+use broker_state::machine::{Command, Expire, Outcome, QueueEntry, SharedState};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use jepsen::history::{Call, Entry, Message, Response};
 use proto::standby_rpc::{PromoteRequest, SwitchRequest};
@@ -323,7 +323,7 @@ impl Clients {
 
     async fn promote(self) {
         let request = PromoteRequest { force: true, ..Default::default() };
-        let commands = broker::internal::failover_commands();
+        let commands = failover_commands();
         match Regions::of(&self.group).promote(request, commands).await {
             Ok(response) => self.note(format_args!("{response:?}")),
             Err(status) => self.note(format_args!("no failover: {}", status.message())),

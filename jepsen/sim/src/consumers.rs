@@ -1,6 +1,6 @@
 //! Simulated consumers, which receive messages, ack most of them and commit offsets.
 
-use broker::command::{
+use broker_state::machine::{
     Ack, AckOutcome, ChangeInvisible, Command, CommitOffset, Granted, Handle, Outcome, Pick, Pop,
     Redelivery,
 };

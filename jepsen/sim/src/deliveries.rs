@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::command::Granted;
+use broker_state::machine::Granted;
 use jepsen::history::Message;
 use parking_lot::{Mutex, MutexGuard};
 use proto::{ConsumerGroup, Timestamp};

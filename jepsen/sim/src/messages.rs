@@ -1,6 +1,6 @@
 //! Message serial numbers, which determine a message's kind and message group.
 
-use broker::command::Verdict;
+use broker_state::machine::Verdict;
 
 /// The number of message groups.
 const MESSAGE_GROUPS: u64 = 5;

@@ -5,9 +5,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker::command::Outcome;
-use broker::kv::Memory;
-use broker::state::SharedState;
+use broker_state::machine::{Outcome, SharedState};
+use broker_state::store::Memory;
 use commitlog::{Loss, SimDisk};
 use parking_lot::{Mutex, MutexGuard};
 use proto::BrokerName;

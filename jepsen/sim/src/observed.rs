@@ -3,8 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use broker::command::Outcome;
-use broker::state::Machine;
+use broker_state::machine::{Machine, Outcome};
 use raft::internal::Sends;
 use raft::{Applied, ApplyError, Checkpoint, Entry, LogOffset, Payload, Scrub, StateMachine};
 

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use broker::command::{
-    Backoff, Command, FifoFresh, FifoPick, FifoRedelivery, GroupConfig, PopFifo, PutGroup,
+use broker_state::machine::{
+    Backoff, Command, FifoFresh, FifoPick, FifoRedelivery, GroupConfig, PopFifo, PutGroup, State,
 };
-use broker::state::State;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::clients::Clients;

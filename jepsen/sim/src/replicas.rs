@@ -4,7 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker::state::Digest;
+use broker_state::machine::Digest;
 use commitlog::{Kind, Reader};
 use parking_lot::{Mutex, MutexGuard};
 use proto::standby::epoch_of;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::command::{
+use broker_state::machine::{
     Append, AppendDelayed, AppendHalf, AppendResult, Command, DelayedMessage, EndTransaction,
     NewMessage, Outcome, PutTopic, Recall, RecallOutcome, Resolver, ScheduleResult, TimerId,
     TopicConfig, Verdict,

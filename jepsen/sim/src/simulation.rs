@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::state::SharedState;
+use broker_state::machine::SharedState;
 use proto::QueueId;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::command::{Outcome, level};
-use broker::delivery::{PullWaiters, ReceiveWaiters};
-use broker::metrics::Metrics;
-use broker::ops::{Broker, Settings, Signals, View};
-use broker::registration::Registration;
-use broker::state::Machine;
-use broker::{config, leadership};
+use broker::{Registration, follow_leadership};
+use broker_service::monitoring::Metrics;
+use broker_service::replica::{PullWaiters, ReceiveWaiters};
+use broker_service::settings;
+use broker_service::{
+    operations::Broker,
+    replica::{Settings, Signals, View},
+};
+use broker_state::machine::{Machine, Outcome, base::level};
 use futures::future::pending;
 use raft::internal::join_as_standby;
 use raft::{Config, Group, NodeId, Secret};
@@ -84,14 +86,14 @@ impl Node {
         view: View,
         waiters: Arc<ReceiveWaiters>,
     ) -> Arc<Broker> {
-        let config = config::Config {
+        let config = settings::Config {
             cluster: CLUSTER.to_owned(),
             broker_name: BROKER.to_owned(),
             node_id: self.id,
-            ..config::Config::default()
+            ..settings::Config::default()
         };
-        let settings = Settings::new(config.into(), self.client_addr());
-        Broker::new(settings, group, view, waiters, Arc::new(Metrics::default()))
+        let settings = Settings::of(config.into(), self.client_addr());
+        Broker::assemble(settings, group, view, waiters, Arc::new(Metrics::default()))
     }
 
     /// Runs the replica and its clients until the simulation crashes or restarts the host.
@@ -112,8 +114,9 @@ impl Node {
         let waiters = Arc::new(ReceiveWaiters::new(MAX_WAITERS));
         let signals = Signals::new(waiters.clone(), PullWaiters::new(MAX_WAITERS));
         let notifier = signals.clone();
-        let machine =
-            Machine::open(store, world.plan.segment_size, move |effects| notifier.notify(effects));
+        let machine = Machine::open(store, world.plan.segment_size, move |effects| {
+            notifier.dispatch(effects)
+        });
         let machine = machine.map_err(|error| Failure { refusal: None, text: chain(&error) })?;
         let state = machine.state();
         let observed = Observed::new(self.clone(), machine, world.replicas.clone());
@@ -140,7 +143,7 @@ impl Node {
         let _reports = registration.start(&watch::Sender::new(0).subscribe());
         let clients = Clients::new(self.clone(), group.clone(), state, registration, world.clone());
         let mut tasks = JoinSet::new();
-        tasks.spawn(leadership::follow(broker.clone(), broker.role()));
+        tasks.spawn(follow_leadership(broker.clone(), broker.role()));
         let stopped = clients.spawn(&mut tasks);
         tokio::select! {
             biased;

@@ -21,7 +21,7 @@ use tonic::transport::{Channel, Endpoint};
 use super::{Costs, Measured};
 use crate::machine::Command;
 use crate::machine::base::level::{LEVEL, RaiseLevel};
-use crate::node::server::{self, Server};
+use crate::node::server::Server;
 use crate::operations::Broker;
 use crate::replica::task::{INTERCEPTOR, Task};
 use crate::settings::{Args, EffectiveConfig};
@@ -63,7 +63,7 @@ impl MeteredBroker {
         let consensus = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
 
         let runtimes = Runtimes::new(consensus.handle().clone(), consensus.handle().clone());
-        let starting = server::start(runtimes, config(dir.path()), LogLevel::default());
+        let starting = Server::start(runtimes, config(dir.path()), LogLevel::default());
         let server = services.spawn(starting).await.unwrap().unwrap();
 
         let broker = server.broker();

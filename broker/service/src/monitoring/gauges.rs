@@ -194,7 +194,6 @@ fn by_protocol<T: IntoIterator>(
 }
 
 impl BrokerGroupStats {
-    #[doc(hidden)]
     pub fn registry(&self, base: &NodeLabels, by_type: &TypeStats) -> Registry {
         let mut registry = base.registry();
         self.consuming(&mut registry);

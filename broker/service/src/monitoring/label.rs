@@ -110,7 +110,6 @@ pub struct NodeLabels {
 
 impl NodeLabels {
     /// An empty registry for RocketMQ's names.
-    #[doc(hidden)]
     pub fn registry(&self) -> Registry {
         self.prefixed("rocketmq")
     }

@@ -152,7 +152,6 @@ impl Rates {
         }
     }
 
-    #[doc(hidden)]
     pub fn retain(&self, keep: &mut Keep<'_>) {
         let mut state = self.state();
         state.counters.retain(|series, _| match series {
@@ -180,7 +179,6 @@ impl Rates {
     }
 
     /// The counts since the last call.
-    #[doc(hidden)]
     pub fn take_unrecorded(&self) -> Vec<(Series, Count)> {
         let take = |(series, counter): (&Series, &mut Counter)| {
             let found = unrecorded(series, counter);

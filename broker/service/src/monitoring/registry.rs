@@ -126,29 +126,20 @@ pub struct Sample {
 pub struct Metrics {
     pub(crate) registry: Mutex<Registry>,
     rates: Rates,
-    #[doc(hidden)]
     pub latency: Latency,
     rocketmq: Events,
-    #[doc(hidden)]
     pub active_groups: ActiveGroups,
     pub(crate) evictions: Evictions,
     pub(crate) guards: GuardMetrics,
-    #[doc(hidden)]
     pub placement: PlacementMetrics,
-    #[doc(hidden)]
     pub peers: PeerGauges,
-    #[doc(hidden)]
     pub standby: StandbyGauges,
-    #[doc(hidden)]
     pub differences: DifferenceGauges,
-    #[doc(hidden)]
     pub name_servers: NameServerStates,
-    #[doc(hidden)]
     pub address_probes: AddressProbes,
     /// For the expiry of its certificates.
     pub(crate) transport: OnceLock<gateway_core::transport::Transport>,
     /// Set if `backup.url` is.
-    #[doc(hidden)]
     pub backup: OnceLock<Arc<BackupMetrics>>,
     calls: Family<Call, Counter>,
     seconds: Seconds,
@@ -256,7 +247,6 @@ impl Metrics {
         Self::with_detail(base, Detail::Full)
     }
 
-    #[doc(hidden)]
     pub fn with_detail(base: NodeLabels, detail: Detail) -> Self {
         let mut registry = base.prefixed("raftmq");
         gateway_core::internal::build_info::register_metric(&mut registry);
@@ -449,7 +439,6 @@ impl Metrics {
     }
 
     /// Filters everything that is counted by topic or consumer group.
-    #[doc(hidden)]
     pub fn retain(&self, keep: &mut Keep<'_>) {
         self.rocketmq.retain(keep);
         self.evictions.retain(keep);
@@ -518,7 +507,6 @@ impl Metrics {
         self.text_with(sample, group_stats, &TypeStats::default())
     }
 
-    #[doc(hidden)]
     pub fn text_with(
         &self,
         sample: &Sample,
@@ -548,7 +536,6 @@ impl Metrics {
         page
     }
 
-    #[doc(hidden)]
     pub fn add_backup(&self, metrics: BackupMetrics) -> Arc<BackupMetrics> {
         let metrics = self.backup.get_or_init(|| Arc::new(metrics));
         let mut registry = self.registry.lock();
@@ -556,24 +543,20 @@ impl Metrics {
         Arc::clone(metrics)
     }
 
-    #[doc(hidden)]
     pub fn request_latencies(&self) -> Arc<gateway_core::internal::RequestLatencies> {
         Arc::clone(&self.rocketmq.request_latencies)
     }
 
-    #[doc(hidden)]
     pub fn add_tier(&self, metrics: Arc<TierMetrics>) {
         self.registry.lock().register_collector(Box::new(metrics));
     }
 
     /// Adds the counters of the audit log, and the expiry of certificates.
-    #[doc(hidden)]
     pub fn add_security(&self, security: &gateway_core::Security) {
         self.transport.get_or_init(|| security.transport().clone());
         security.register_metrics(&mut self.registry.lock());
     }
 
-    #[doc(hidden)]
     pub fn add_capacity(&self, capacity: &gateway_core::capacity::Capacity) {
         capacity.register_metrics(&mut self.registry.lock());
     }

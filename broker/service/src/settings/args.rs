@@ -6,6 +6,7 @@ use clap::Parser;
 use clap::Subcommand;
 use gateway_core::layers::path_flag;
 
+use super::convert::Convert;
 use super::subcommands::{Inspect, Restore};
 
 /// A RocketMQ-compatible broker that stores messages in a Raft log.
@@ -81,11 +82,12 @@ pub struct Args {
     pub command: Option<Command>,
 }
 
-/// Offline subcommands, for a data directory that no broker is using.
+/// The subcommands, which need no running broker.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Command {
     Inspect(Inspect),
     Restore(Restore),
+    Convert(Convert),
 }
 
 impl Args {

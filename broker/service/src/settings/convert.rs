@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use clap::Parser;
+use clap::Args;
 use gateway_core::layers::{Properties, path_flag};
 use proto::{BrokerName, address::split_list};
 
@@ -54,8 +54,7 @@ const SECRETS: [&str; 3] =
 const ACCESS_CONTROL: [&str; 3] = ["aclEnable", "authenticationEnabled", "authorizationEnabled"];
 
 /// Prints the files of a Raft group that replaces a RocketMQ broker and its replicas.
-#[derive(Debug, Parser)]
-#[command(name = "convert")]
+#[derive(Debug, Clone, Args)]
 pub struct Convert {
     /// The broker.conf of a master or a slave, or of a DLedger or controller-mode broker.
     #[arg(value_parser = path_flag())]

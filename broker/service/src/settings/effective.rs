@@ -1,12 +1,7 @@
 //! A node's effective settings: its startup settings, the replicated overrides that administrators
 //! set at run time, and the origin of each value.
 
-use std::{
-    any::Any,
-    collections::BTreeMap,
-    panic::AssertUnwindSafe,
-    sync::{Arc, OnceLock},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use gateway_core::{
     layers::{Assignment, Key, text},
@@ -15,7 +10,7 @@ use gateway_core::{
 use serde_json::Value;
 
 use super::{
-    Args, Config, ConfigError, TracingFormat,
+    Args, Config, ConfigError,
     config::{HIDDEN, LIVE},
     load,
     name_servers::{self, Sources},
@@ -31,14 +26,18 @@ const PROGRAM: &str = "program";
 /// A node's startup settings, over which replicated overrides are merged.
 #[derive(Debug, Clone)]
 pub struct EffectiveConfig {
-    #[doc(hidden)]
     pub config: Config,
     /// For each key that was set: the file, variable, `--set` or flag that set it.
     pub(crate) origins: BTreeMap<String, String>,
     /// For a reload; `None` if the settings were made in code.
     pub(super) sources: Option<Arc<Sources>>,
-    /// Storage for `compat`, whose accessors return references to converted settings.
-    pub(crate) converted: Arc<AssertUnwindSafe<OnceLock<Box<dyn Any + Send + Sync>>>>,
+}
+
+/// For settings that were made in code.
+impl From<Config> for EffectiveConfig {
+    fn from(config: Config) -> Self {
+        Self { config, origins: BTreeMap::new(), sources: None }
+    }
 }
 
 /// The startup settings with the replicated overrides applied.
@@ -77,40 +76,13 @@ impl EffectiveConfig {
         self.config.raft.auto_replace || self.config.raft.standby
     }
 
-    /// The value of `raft.balance_leaders`.
-    #[doc(hidden)]
-    pub fn balances_leaders(&self) -> bool {
-        self.config.raft.balance_leaders
-    }
-
-    /// The value of `log.retention_paused`.
-    pub(crate) fn is_retention_paused(&self) -> bool {
-        self.config.log.retention_paused
-    }
-
     /// The group's address for classic clients while this replica leads, or one for each listener;
     /// may be empty.
-    #[doc(hidden)]
     pub fn remoting_address(&self) -> &str {
         match self.config.classic.leader_advertise.as_str() {
             "" => self.config.remoting.group_address().unwrap_or_default(),
             own => own,
         }
-    }
-
-    /// The value of `workers`.
-    pub fn workers(&self) -> usize {
-        self.config.workers
-    }
-
-    /// The value of `tracing.filter`, and whether `tracing.format` is `json`.
-    pub fn tracing(&self) -> (&str, bool) {
-        (&self.config.tracing.filter, self.config.tracing.format == TracingFormat::Json)
-    }
-
-    #[doc(hidden)]
-    pub fn of(config: Config, origins: BTreeMap<String, String>) -> Self {
-        EffectiveConfig { config, origins, sources: None, converted: Arc::default() }
     }
 
     /// Loads and validates the startup settings, and returns them with warnings about ignored input.
@@ -255,7 +227,7 @@ mod tests {
 
     #[test]
     fn what_is_laid_over_is_checked_like_everything_else() {
-        let effective = EffectiveConfig::of(Config::dev(), none());
+        let effective = EffectiveConfig::from(Config::dev());
         assert!(effective.check(&none(), "max_delay", Some("1h")).is_ok());
         assert!(effective.check(&none(), "max_delay", None).is_ok());
         for (key, value, expected) in [
@@ -275,7 +247,7 @@ mod tests {
     fn what_does_not_go_with_a_nodes_own_settings_leaves_them_as_they_are() {
         let mut config = Config::dev();
         config.log.segment_size.0 = 1 << 30;
-        let effective = EffectiveConfig::of(config, none());
+        let effective = EffectiveConfig::from(config);
         let all = live(&[("log.retention_bytes", "1GiB"), ("max_delay", "1h")]);
         let merged = effective.overridden(&all);
         assert_eq!(merged.refused.len(), 1);
@@ -313,7 +285,7 @@ mod tests {
     #[test]
     fn printed_settings_can_be_loaded_again() {
         let config = Config { cluster: "a \"quoted\" name".into(), ..Config::dev() };
-        let printed = EffectiveConfig::of(config.clone(), none()).print();
+        let printed = EffectiveConfig::from(config.clone()).print();
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         file.write_all(printed.as_bytes()).expect("write");
         let path = file.path().to_str().expect("a path");
@@ -322,7 +294,7 @@ mod tests {
 
     #[test]
     fn fault_settings_are_printed_only_when_set() {
-        let print = |config: &Config| EffectiveConfig::of(config.clone(), none()).print();
+        let print = |config: &Config| EffectiveConfig::from(config.clone()).print();
         let mut config = Config::dev();
         assert!(!print(&config).contains("[fault]"));
         config.fault.hold = "after Fire 1s".into();

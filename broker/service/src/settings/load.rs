@@ -110,7 +110,7 @@ fn resolve(
         config.remoting.vip = true;
         origins.insert(VIP_KEY.name.to_owned(), "listen".to_owned());
     }
-    Ok((EffectiveConfig::of(config, origins), warnings))
+    Ok((EffectiveConfig { config, origins, sources: None }, warnings))
 }
 
 /// Adds the settings of RocketMQ's files to `given`. There are no such files if `path` is TOML.

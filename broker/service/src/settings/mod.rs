@@ -27,7 +27,6 @@ mod validate;
 
 pub use args::{Args, Command};
 pub use config::Config;
-pub use convert::Convert;
 pub use effective::{EffectiveConfig, Entry};
 pub use error::ConfigError;
 pub use units::{Addresses, Peers, PerListener, Size};
@@ -92,7 +91,7 @@ pub enum TracingFormat {
 
 impl Config {
     /// The `--dev` preset: a self-contained single-node group.
-    pub(crate) fn dev() -> Self {
+    pub fn dev() -> Self {
         let mut remoting = RemotingConfig::default();
         remoting.vip = true;
         Config {

@@ -40,7 +40,6 @@ impl fmt::Debug for Sources {
 
 impl EffectiveConfig {
     /// The list that the node was started with.
-    #[doc(hidden)]
     pub fn name_servers(&self) -> NameServerList {
         let origin = self.origins.get(KEY).map_or(DEFAULT, String::as_str);
         NameServerList { addresses: self.config.namesrv.0.clone(), origin: origin.to_owned() }
@@ -51,7 +50,6 @@ impl EffectiveConfig {
     ///
     /// # Errors
     /// The file cannot be read, or a setting is invalid.
-    #[doc(hidden)]
     pub fn read_name_servers(&self) -> Result<Option<NameServerList>, ConfigError> {
         let Some(sources) = &self.sources else { return Ok(None) };
         if !sources.args.config.as_deref().is_some_and(Path::is_file) {

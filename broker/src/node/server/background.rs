@@ -66,7 +66,7 @@ pub(super) fn start_cluster_tasks(
         };
         Task::listing("users", users.run()).spawn(tasks);
     }
-    if environment.effective.balances_leaders() {
+    if environment.effective.config.raft.balance_leaders {
         let balance = balance::run(Arc::clone(broker), directory(), transport.clone());
         Task::new("leader balance", balance).spawn(tasks);
     }

@@ -11,7 +11,6 @@ use crate::{store, store::data_dir::DataDirError};
 
 /// The broker could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ServerError {
     /// The data directory cannot be used.
     #[error(transparent)]
@@ -115,7 +114,8 @@ impl From<SecurityError> for ServerError {
 impl ServerError {
     /// Whether the node stops because it was removed from its group.
     pub fn is_removal(&self) -> bool {
-        matches!(self, ServerError::Failed(error) if is_removal(error))
+        matches!(self, ServerError::Failed(error)
+            if matches!(**error, raft::Error::Refused(raft::Refusal::Removed { .. })))
     }
 
     /// Whether every restart must fail alike, until an operator changes this node's settings, files
@@ -184,8 +184,4 @@ fn is_permanent(error: &raft::Error) -> bool {
         )
     );
     is_setting || is_data
-}
-
-pub(crate) fn is_removal(error: &raft::Error) -> bool {
-    matches!(error, raft::Error::Refused(raft::Refusal::Removed { .. }))
 }

@@ -72,26 +72,21 @@ pub struct Server {
     log: LogLevel,
 }
 
-/// Starts a broker, with consensus on `runtimes`. When this returns it accepts clients.
-///
-/// # Errors
-/// See [`ServerError`]. A failed start changes nothing that would prevent a start with corrected
-/// settings.
-pub fn start(
-    runtimes: Runtimes,
-    effective: EffectiveConfig,
-    log: LogLevel,
-) -> BoxFuture<'static, Result<Server, ServerError>> {
-    // Boxed, so that it is compiled here and not again in each caller's crate.
-    Box::pin(Server::build(runtimes, effective, log))
-}
-
-/// Waits until the broker fails. After [`ServerError::StateDamaged`] a restart can recover.
-pub async fn wait_for_failure(server: &mut Server) -> ServerError {
-    server.failure().await
-}
-
 impl Server {
+    /// Starts a broker, with consensus on `runtimes`. When this returns it accepts clients.
+    ///
+    /// # Errors
+    /// See [`ServerError`]. A failed start changes nothing that would prevent a start with corrected
+    /// settings.
+    pub fn start(
+        runtimes: Runtimes,
+        effective: EffectiveConfig,
+        log: LogLevel,
+    ) -> BoxFuture<'static, Result<Server, ServerError>> {
+        // Boxed, so that it is compiled here and not again in each caller's crate.
+        Box::pin(Server::build(runtimes, effective, log))
+    }
+
     /// Checks `broker_name` against the reachable NameServers of `rocketmq.namesrv`. A broker that
     /// starts with a taken name does not register there.
     ///
@@ -127,7 +122,8 @@ impl Server {
         let name_servers = broker.replica.name_servers.subscribe();
         let connections = node.gateway.directory().connections();
         let reporters = node.registration.start_reporters(name_servers, connections);
-        let leadership = tokio::spawn(leadership::follow(Arc::clone(broker), broker.role()));
+        let leadership =
+            tokio::spawn(leadership::follow_leadership(Arc::clone(broker), broker.role()));
         environment.startup_endpoints.open(Arc::clone(&node.endpoints));
 
         background::start_storage_tasks(&environment, &mut replica, &mut tasks);
@@ -177,7 +173,8 @@ impl Server {
         &self.node.broker
     }
 
-    async fn failure(&mut self) -> ServerError {
+    /// Waits until the broker fails. After [`ServerError::StateDamaged`] a restart can recover.
+    pub async fn failed(&mut self) -> ServerError {
         let error = tokio::select! {
             error = self.node.broker.replica.group.failed() => ServerError::Failed(error),
             () = self.serving.rejoin.notified() => {

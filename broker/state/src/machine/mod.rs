@@ -34,12 +34,12 @@ pub mod views;
 pub use apply::adapter::{Machine, SharedState};
 pub use apply::mark::Mark;
 pub use apply::table::{Command, level_of, tag_named};
+pub use base::hasher::Digest;
 pub use base::keys::frontier::Frontier;
 pub use base::outcome::{
-    AckOutcome, Effect, Granted, LiteRejection, Location, Outcome, QueueReset, RecallOutcome,
-    Rejection, StoredOnce, TimerId,
+    AckOutcome, AppendResult, Effect, Granted, LiteRejection, Location, Outcome, QueueReset,
+    RecallOutcome, Rejection, ScheduleResult, StoredOnce, TimerId,
 };
-pub(crate) use base::outcome::{AppendResult, ScheduleResult};
 pub use catalog::commands::attributes::{AttributeRecord, Attributes};
 pub use catalog::commands::deletions::{DeletionSubject, MissedDeletion, RecordDeletion};
 pub use catalog::commands::groups::{Backoff, DeleteGroup, GroupConfig, PutGroup, SwitchGroup};
@@ -53,8 +53,8 @@ pub use catalog::commands::spec::{
     PutGroupSpec, PutTopicSpec, PutWildcardGroup, Route, RouteKeys, Versioned,
 };
 pub use catalog::commands::topics::{
-    AddSubscriptions, DeleteTopic, PutQueues, PutTopic, QueueCounts, RemoveDrainedTopic,
-    RetireTopic, Subscribe, TopicConfig,
+    AddSubscriptions, CloseQueues, DeleteTopic, PutQueues, PutTopic, QueueCounts,
+    RemoveDrainedTopic, RetireTopic, Subscribe, TopicConfig,
 };
 pub use catalog::placements::writable_hosts;
 pub use catalog::topics::TopicState;

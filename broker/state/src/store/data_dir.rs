@@ -103,13 +103,11 @@ impl DataDir {
     }
 
     /// Where the `raft` crate keeps the log's files.
-    #[doc(hidden)]
     pub fn log(&self) -> PathBuf {
         self.raft().join("log")
     }
 
     /// Another handle, which shares the lock.
-    #[doc(hidden)]
     pub fn try_clone(&self) -> io::Result<DataDir> {
         Ok(DataDir { path: self.path.clone(), _lock: self._lock.try_clone()? })
     }
@@ -140,14 +138,12 @@ impl DataDir {
         }
     }
 
-    #[doc(hidden)]
     pub fn record_export(&self, export: &[u8]) -> io::Result<()> {
         let temporary = self.raft().join("exported.new");
         replace_file(&self.raft().join(EXPORT_FILE), &temporary, export)
     }
 
     /// The bytes of the last [`Self::record_export`]; empty if they cannot be read.
-    #[doc(hidden)]
     pub fn recorded_export(&self) -> Option<Vec<u8>> {
         match std::fs::read(self.raft().join(EXPORT_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -156,7 +152,6 @@ impl DataDir {
     }
 
     /// Makes the next start discard all data, and join the members at `seeds` as a standby.
-    #[doc(hidden)]
     pub fn request_rejoin(&self, seeds: &[String]) -> Result<(), DataDirError> {
         let temporary = self.path.join("rejoin.new");
         replace_file(&self.path.join(REJOIN_MARKER), &temporary, seeds.join("\n").as_bytes())
@@ -164,7 +159,6 @@ impl DataDir {
     }
 
     /// Discards the log and the state if a rejoin was requested, and returns whether it was.
-    #[doc(hidden)]
     pub fn discard_for_rejoin(&self) -> Result<bool, DataDirError> {
         let marker = self.path.join(REJOIN_MARKER);
         if !marker.exists() {
@@ -188,7 +182,6 @@ impl DataDir {
     }
 
     /// The addresses of the last rejoin, if there was one.
-    #[doc(hidden)]
     pub fn rejoin_seeds(&self) -> Result<Option<Vec<String>>, DataDirError> {
         let path = self.path.join(REJOINED_MARKER);
         match std::fs::read_to_string(&path) {

@@ -20,6 +20,7 @@ pub(crate) mod text;
 
 pub(crate) use ids::ConsumerGroupId;
 pub use ids::TopicId;
-pub use kv::{Batch, Error, Family, Kv};
-pub(crate) use kv::{Durable, corrupt};
+pub(crate) use kv::corrupt;
+pub use kv::{Batch, Durable, Error, Family, Kv};
+pub use memory::Memory;
 pub use rocks::{Rocks, RocksConfig};

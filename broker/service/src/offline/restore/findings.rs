@@ -117,7 +117,7 @@ pub(super) fn expiring_messages(
     let config = &with_inherited_times(state, config);
     let settings = tunables(&config.overridden(&live.collect()).config).retention;
     let mut lines = Vec::new();
-    for topic in state.topics().filter(|_| !config.is_retention_paused()) {
+    for topic in state.topics().filter(|_| !config.config.log.retention_paused) {
         let name = topic.name();
         let Some(ms) = retention_time(&settings, name, topic.retention().ms) else { continue };
         let since = Timestamp(now.plus(CATCH_UP_TIME).0.saturating_sub(ms));

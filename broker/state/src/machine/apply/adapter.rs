@@ -92,7 +92,6 @@ impl SharedState {
     }
 
     /// The same if changes have waited too long for one.
-    #[doc(hidden)]
     pub fn flush_if_old(&self, now: Timestamp) -> Result<(), store::Error> {
         let is_old = self.read().has_old_changes(now);
         if is_old { self.write().flush_old_changes() } else { Ok(()) }

@@ -21,11 +21,11 @@ pub enum Error {
 
 /// The result of a call of [`State::apply_entries`].
 #[derive(Debug)]
-pub(crate) struct Applied {
+pub struct Applied {
     /// For each entry, one outcome per command.
-    pub(crate) outcomes: Vec<Vec<Outcome>>,
+    pub outcomes: Vec<Vec<Outcome>>,
     /// The effects, in order of occurrence.
-    pub(crate) effects: Vec<Effect>,
+    pub effects: Vec<Effect>,
 }
 
 impl State {
@@ -36,7 +36,7 @@ impl State {
     ///
     /// # Panics
     /// If the entries are not consecutive, or an invariant of the state is broken.
-    pub(crate) fn apply_entries(&mut self, entries: Vec<Entry>) -> Result<Applied, Error> {
+    pub fn apply_entries(&mut self, entries: Vec<Entry>) -> Result<Applied, Error> {
         let mut outcomes = Vec::with_capacity(entries.len());
         for entry in entries {
             outcomes.push(self.apply_entry(entry)?);

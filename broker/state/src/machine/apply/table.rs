@@ -271,12 +271,8 @@ pub fn level_of(tag: u8) -> u32 {
 
 /// The first tag of the command with this name.
 pub fn tag_named(name: &str) -> Option<u8> {
-    let name = match name {
-        "AppendLite" => "Lite",
-        "Carry" => "Relocate",
-        "GiveBack" => "Requeue",
-        name => name,
-    };
+    // An append has the first tag of the lite commands.
+    let name = if name == "AppendLite" { "Lite" } else { name };
     Command::ROWS.iter().find(|row| row.name == name).map(|row| row.tags[0])
 }
 

@@ -1,7 +1,4 @@
 //! The outcomes of applied commands, and the effects that the leader reacts to.
-//!
-//! [`Outcome`], [`Rejection`] and [`Effect`] are private and can grow. `compat` converts them to the
-//! released enums of the same names.
 
 use commitlog::position::{LogIndex, LogOffset};
 use proto::{ClientId, ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, lite::LiteTopic};

@@ -57,7 +57,6 @@ impl TopicState {
     }
 
     /// The counts and the permission on this broker group.
-    #[doc(hidden)]
     pub fn queue_config(&self) -> QueueConfig {
         self.queue_config.unwrap_or_else(|| {
             let TopicConfig { queues: write, permission, .. } = self.config;
@@ -77,7 +76,6 @@ impl TopicState {
 
     /// Number of queues that consumers receive from: ids from 0 on. The other queues keep their
     /// messages.
-    #[doc(hidden)]
     pub fn served(&self) -> u32 {
         match &self.queue_config {
             Some(QueueConfig { counts, .. }) if can_read(counts.permission) => counts.read,
@@ -88,7 +86,6 @@ impl TopicState {
 
     /// Number of queues that accept sends at `now`: those of the current route, and of a stale
     /// route that clients may still have.
-    #[doc(hidden)]
     pub fn accepting(&self, now: Timestamp) -> u32 {
         let stale = self.queue_config.filter(|config| now < config.closed.plus(STALE_ROUTE));
         self.config.queues.max(stale.map_or(0, |config| config.stale_write))
@@ -101,14 +98,12 @@ impl TopicState {
     }
 
     /// The first offset of a queue that has an entry on the replicas.
-    #[doc(hidden)]
     pub fn local_start(&self, queue: QueueId) -> QueueOffset {
         let offloaded_to = self.offloaded_to.get(queue.0 as usize).copied().unwrap_or(0);
         self.any_head(queue).min.max(QueueOffset(offloaded_to))
     }
 
     /// Whether the queue retains a message that only tiered storage holds.
-    #[doc(hidden)]
     pub fn is_offloaded(&self, queue: QueueId, offset: QueueOffset) -> bool {
         self.offloaded_to.get(queue.0 as usize).is_some_and(|end| offset.0 < *end)
             && self.head(queue).is_some_and(|head| head.min <= offset)
@@ -157,13 +152,11 @@ impl TopicState {
     }
 
     /// The readable queues and then the lite topics, from a queue on.
-    #[doc(hidden)]
     pub fn queues_from(&self, first: QueueId) -> impl Iterator<Item = QueueId> {
         let lite = self.lite.from(first).map(|(queue, _)| queue);
         (first.0..self.readable()).map(QueueId).chain(lite)
     }
 
-    #[doc(hidden)]
     pub fn lite(&self) -> &LiteQueues {
         &self.lite
     }
@@ -173,7 +166,6 @@ impl TopicState {
     }
 
     /// The heads of all queues that the topic ever had.
-    #[doc(hidden)]
     pub fn heads(&self) -> &[QueueHead] {
         &self.heads
     }

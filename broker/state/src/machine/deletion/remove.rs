@@ -44,13 +44,11 @@ impl State {
     }
 
     /// Whether this broker group had topics and has none left, as after its retirement.
-    #[doc(hidden)]
     pub fn has_lost_all_topics(&self) -> bool {
         self.catalog.topics.is_empty() && self.catalog.topics.next_id() > TopicId(0)
     }
 
     /// Whether a topic has no retained, delayed or half message, or does not exist.
-    #[doc(hidden)]
     pub fn is_empty_topic(&self, name: &Topic) -> bool {
         self.catalog.topics.find(name).is_none_or(|(id, topic)| {
             let mut heads = topic.queues_from(QueueId(0)).map(|queue| topic.any_head(queue));
@@ -61,7 +59,6 @@ impl State {
     }
 
     /// `None` if there is no such topic.
-    #[doc(hidden)]
     pub fn undrained_of(&self, name: &Topic) -> Option<Undrained> {
         let (id, topic) = self.catalog.topics.find(name)?;
         let mut groups: Vec<_> = self.subscriptions.groups_of(id).into_iter().map(Some).collect();

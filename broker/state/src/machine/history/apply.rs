@@ -119,7 +119,6 @@ impl State {
     }
 
     /// `None` unless the queue was restored from a backup.
-    #[doc(hidden)]
     pub fn restore_point(&self, topic: &Topic, queue: QueueId) -> Option<RestorePoint> {
         self.restore_points.get(&(self.catalog.topics.id(topic)?, queue)).copied()
     }

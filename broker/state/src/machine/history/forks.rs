@@ -90,7 +90,6 @@ impl State {
     }
 
     /// False if the queue certainly has one history. Every pull and commit asks this.
-    #[doc(hidden)]
     pub fn may_have_forked(&self, topic: &Topic, queue: QueueId) -> bool {
         self.queues.history().is_some()
             || self.forks.deletion_time(topic).is_some()
@@ -99,7 +98,6 @@ impl State {
     }
 
     /// Below feature level 10, only a tombstone shows that a topic had a predecessor.
-    #[doc(hidden)]
     pub fn has_unrecorded_deletion(&self, topic: &Topic) -> bool {
         self.core.level < level::FORKS && self.catalog.tombstones.has_topic(topic.as_str())
     }

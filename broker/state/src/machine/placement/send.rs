@@ -100,7 +100,6 @@ impl State {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn is_unresolved(&self, location: Location) -> bool {
         matches!(location, Location::Half(number) if self.transactions.get(number).is_some())
     }

@@ -26,10 +26,8 @@ pub struct QueueEntry {
 
 impl QueueEntry {
     /// Positions from this one on are not in the log: they stand for offloaded messages.
-    #[doc(hidden)]
     pub const OFFLOADED: LogOffset = LogOffset(1 << 63);
     /// Positions from this one on stand for offloaded messages that are lost.
-    #[doc(hidden)]
     pub const OFFLOADED_LOST: LogOffset = LogOffset(3 << 62);
 
     fn new(offset: QueueOffset, entry: &Entry) -> Self {

@@ -40,6 +40,9 @@ pub struct RecordedFilter {
 }
 
 impl FilterList {
+    /// A full list may lack filters, so it counts as wanting every message.
+    pub const MAX_FILTERS: usize = 8;
+
     pub(crate) fn awaited(expressions: Vec<FilterExpression>) -> Self {
         let filters = expressions.into_iter().map(|filter| (filter, FilterStatus::Awaited));
         Self { filters: filters.collect(), has_locked: false }

@@ -49,33 +49,22 @@ pub struct State {
     pub(in crate::machine) applied: Option<LogId>,
     pub(in crate::machine) membership: Option<Bytes>,
     pub(in crate::machine) core: Core,
-    #[doc(hidden)]
     pub catalog: Catalog,
-    #[doc(hidden)]
     pub queues: Queues,
-    #[doc(hidden)]
     pub tier: TierState,
     pub(in crate::machine) users: Users,
-    #[doc(hidden)]
     pub traffic: Traffic,
     pub(in crate::machine) locks: Locks,
-    #[doc(hidden)]
     pub rollouts: Rollouts,
-    #[doc(hidden)]
     pub timers: Timers,
-    #[doc(hidden)]
     pub transactions: Transactions,
-    #[doc(hidden)]
     pub subscriptions: Subscriptions,
     pub(in crate::machine) dead_letters: DeadLetters,
     pub(in crate::machine) restore_points: RestorePoints,
-    #[doc(hidden)]
     pub forks: Forks,
-    #[doc(hidden)]
     pub admissions: Admissions,
     pub(in crate::machine) marks: Marks,
     /// The end of the last command that this process applied. Only for statistics.
-    #[doc(hidden)]
     pub applied_end: Option<LogOffset>,
     /// The last entry that was applied before this state was loaded.
     loaded_at: Option<LogId>,
@@ -139,7 +128,6 @@ impl State {
     }
 
     /// The messages that producers have sent since this state was loaded.
-    #[doc(hidden)]
     pub fn message_count(&self) -> MessageCount {
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index.0);
         MessageCount {
@@ -161,13 +149,11 @@ impl State {
     }
 
     /// The log's segment size in bytes.
-    #[doc(hidden)]
     pub fn segment(&self) -> u64 {
         self.queues.retained.segment()
     }
 
     /// The key-value store that holds the state.
-    #[doc(hidden)]
     pub fn store(&self) -> Arc<dyn Kv> {
         self.core.kv.clone()
     }

@@ -142,19 +142,16 @@ impl State {
 
     /// Checks that the broker group is within its queue limit if the topic has `queues` queues.
     /// A topic has at least one, and keeps all that it ever had.
-    #[doc(hidden)]
     pub fn check_queue_limit(&self, topic: &Topic, queues: u32) -> Result<(), Rejection> {
         self.catalog.check_queue_limit(&self.core, topic, queues)
     }
 
     /// The command with the parts that it would store now.
-    #[doc(hidden)]
     pub fn check_topic_spec(&self, put: PutTopicSpec) -> Result<PutTopicSpec, Rejection> {
         self.catalog.check_topic_spec(&self.core, put)
     }
 
     /// The command with the parts that it would store now.
-    #[doc(hidden)]
     pub fn check_group_spec(&self, put: PutGroupSpec) -> Result<PutGroupSpec, Rejection> {
         self.catalog.check_group_spec(&self.core, put)
     }

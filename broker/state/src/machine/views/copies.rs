@@ -17,7 +17,6 @@ pub enum EntryKind {
 
 impl State {
     /// `None` if the queue does not hold the entry, whose records are then gone too.
-    #[doc(hidden)]
     pub fn entry_kind(
         &self,
         queue: &Queue,

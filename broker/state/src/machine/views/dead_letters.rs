@@ -16,7 +16,6 @@ impl State {
     /// One command of up to `limit` handles for each topic in which the consumer group has used up
     /// the attempts of a message.
     /// `is_wanted` gets the key of an offloaded message, and `None` for a local one.
-    #[doc(hidden)]
     pub fn expired_deliveries(
         &self,
         group: &ConsumerGroup,
@@ -62,7 +61,6 @@ impl State {
     }
 
     /// Whether a handle is of the last attempt of an auto-renewed, unordered delivery.
-    #[doc(hidden)]
     pub fn is_last_push_attempt(
         &self,
         group: &ConsumerGroup,
@@ -85,7 +83,6 @@ impl State {
     ///
     /// # Errors
     /// The store failed.
-    #[doc(hidden)]
     pub fn retry_record(
         &self,
         topic: &Topic,
@@ -100,7 +97,6 @@ impl State {
 
     /// The attempts that receives and pops have made at each of these messages, or that it was moved
     /// here with. Empty if none has any.
-    #[doc(hidden)]
     pub fn attempts_so_far(
         &self,
         group: &ConsumerGroup,
@@ -128,7 +124,6 @@ impl State {
     }
 
     /// The first unacknowledged deliveries of a queue, up to `limit` and to the first ordered one.
-    #[doc(hidden)]
     pub fn unordered_deliveries(
         &self,
         group: &ConsumerGroup,
@@ -144,14 +139,12 @@ impl State {
     }
 
     /// The number of dead letters that were resent individually.
-    #[doc(hidden)]
     pub fn resent_dead_letters(&self, name: &Topic) -> u64 {
         let topic = self.catalog.topics.id(name);
         topic.map_or(0, |topic| self.dead_letters.resent_from(topic, QUEUE, QueueOffset(0)))
     }
 
     /// The number of retained dead letters that were neither resent nor redriven.
-    #[doc(hidden)]
     pub fn pending_dead_letters(&self, name: &Topic) -> u64 {
         let Some((topic, letters)) = self.catalog.topics.find(name) else { return 0 };
         let held = letters.offsets(QUEUE).unwrap_or_default();
@@ -160,7 +153,6 @@ impl State {
     }
 
     /// The attempts of a dead letter, and whether it was resent or redriven.
-    #[doc(hidden)]
     pub fn dead_letter_status(
         &self,
         name: &Topic,
@@ -175,7 +167,6 @@ impl State {
     }
 
     /// Whether the consumer group is among the recipients of a message.
-    #[doc(hidden)]
     pub fn is_for(
         &self,
         group: &ConsumerGroup,
@@ -201,7 +192,6 @@ impl State {
     }
 
     /// The consumer groups that consume the topics to which `c` would return messages.
-    #[doc(hidden)]
     pub fn redrive_recipients(&self, c: &Redrive) -> Result<Vec<ConsumerGroup>, store::Error> {
         let Some(letters) = self.catalog.topics.id(&c.topic) else { return Ok(Vec::new()) };
         let from = self

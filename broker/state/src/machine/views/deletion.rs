@@ -10,7 +10,6 @@ use crate::machine::dead_letters::commands::DEAD_LETTER_QUEUE;
 use crate::machine::state::State;
 
 impl State {
-    #[doc(hidden)]
     pub fn readers_of(&self, topic: &Topic) -> Vec<ConsumerGroup> {
         let Some(id) = self.catalog.topics.id(topic) else { return Vec::new() };
         let groups = self.subscriptions.groups_of(id).into_iter();
@@ -18,14 +17,12 @@ impl State {
     }
 
     /// The readers of a topic, and the consumer groups that are bound to it.
-    #[doc(hidden)]
     pub fn groups_reading(&self, topic: &Topic) -> BTreeSet<ConsumerGroup> {
         let bound = self.catalog.lite.bound_to(topic);
         let bound = bound.map(|id| self.catalog.groups.name(id).clone());
         bound.chain(self.readers_of(topic)).collect()
     }
 
-    #[doc(hidden)]
     pub fn topics_read_by(&self, group: &ConsumerGroup) -> BTreeSet<Topic> {
         let mut topics: BTreeSet<_> =
             self.catalog.bound_topic(group).into_iter().cloned().collect();
@@ -38,14 +35,12 @@ impl State {
     }
 
     /// The retained messages of a queue below an offset.
-    #[doc(hidden)]
     pub fn held_below(&self, topic: &Topic, queue: QueueId, end: QueueOffset) -> u64 {
         let held = self.topic(topic).and_then(|known| known.offsets(queue)).unwrap_or_default();
         end.min(held.end).0.saturating_sub(held.start.0)
     }
 
     /// The messages below `ends` in the queues that no consumer group reads.
-    #[doc(hidden)]
     pub fn without_reader(&self, topic: &Topic, ends: &[(QueueId, QueueOffset)]) -> u64 {
         let Some(id) = self.catalog.topics.id(topic) else { return 0 };
         let groups = self.subscriptions.groups_of(id);
@@ -65,14 +60,12 @@ impl State {
     }
 
     /// The classic retries that wait for their time, or for the consumer group.
-    #[doc(hidden)]
     pub fn pending_retries(&self, group: &ConsumerGroup) -> u64 {
         let Some(id) = self.catalog.topics.id(&retry_topic(group)) else { return 0 };
         self.timers.pending(id) + self.unconsumed(id, self.catalog.groups.id(group))
     }
 
     /// The first dead letters that were neither resent nor redriven.
-    #[doc(hidden)]
     pub fn first_pending_dead_letters(&self, letters: &Topic, most: usize) -> Vec<QueueOffset> {
         let Some((id, known)) = self.catalog.topics.find(letters) else { return Vec::new() };
         let held = known.offsets(DEAD_LETTER_QUEUE).unwrap_or_default();
@@ -85,13 +78,11 @@ impl State {
             .collect()
     }
 
-    #[doc(hidden)]
     pub fn half_messages(&self, topic: &Topic) -> u64 {
         self.catalog.topics.id(topic).map_or(0, |id| self.transactions.of_topic(id).len() as u64)
     }
 
     /// The half messages of a topic that were parked before a time.
-    #[doc(hidden)]
     pub fn parked_messages(&self, topic: &Topic, before: Timestamp) -> u64 {
         let Some(id) = self.catalog.topics.id(topic) else { return 0 };
         let halves = self.transactions.of_topic(id).into_iter();

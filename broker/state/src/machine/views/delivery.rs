@@ -187,7 +187,6 @@ impl State {
     }
 
     /// The last delivery of a message that is not acknowledged, and its client.
-    #[doc(hidden)]
     pub fn held_delivery(
         &self,
         group: &ConsumerGroup,
@@ -201,7 +200,6 @@ impl State {
     }
 
     /// [`State::due`] for a pop: without lite topics, and without queues beyond the read count.
-    #[doc(hidden)]
     pub fn due_in_served(
         &self,
         group: &ConsumerGroup,
@@ -220,7 +218,6 @@ impl State {
     }
 
     /// Like [`State::due_in_served`], but the highest queue first.
-    #[doc(hidden)]
     pub fn due_by_priority(
         &self,
         group: &ConsumerGroup,
@@ -236,7 +233,6 @@ impl State {
     }
 
     /// [`State::next_due`] for a pop.
-    #[doc(hidden)]
     pub fn next_due_in_served(&self, group: &ConsumerGroup, topic: &Topic) -> Option<Timestamp> {
         let (group, topic) = self.ids(group, topic)?;
         let served = self.catalog.topics.get(topic).served();
@@ -335,7 +331,6 @@ impl State {
     }
 
     /// The [`State::renewal_candidates`] of one consumer group.
-    #[doc(hidden)]
     pub fn renewals_of(
         &self,
         group: &ConsumerGroup,

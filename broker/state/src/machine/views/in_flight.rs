@@ -48,7 +48,6 @@ impl State {
     }
 
     /// Those of one client and subscription are adjacent.
-    #[doc(hidden)]
     pub fn unrenewed_responses(&self, group: &ConsumerGroup) -> Vec<UnrenewedResponse> {
         let Some(id) = self.catalog.groups.id(group) else { return Vec::new() };
 

@@ -70,7 +70,6 @@ impl State {
 
     /// Up to `most` of the lite topics that a consumer group reads, in order after a name: those that
     /// its clients subscribe to, or with a wildcard all that its parent has.
-    #[doc(hidden)]
     pub fn subscribed_after(
         &self,
         group: &ConsumerGroup,
@@ -92,7 +91,6 @@ impl State {
 
     /// The names that a consumer group or one of its clients subscribes to, each with all its
     /// subscribers, in the range of [`Self::lite_topics`]. Also the number of all its subscriptions.
-    #[doc(hidden)]
     pub fn subscribed(
         &self,
         group: &ConsumerGroup,
@@ -128,7 +126,6 @@ impl State {
         })
     }
 
-    #[doc(hidden)]
     pub fn next_of_lite(
         &self,
         group: &ConsumerGroup,
@@ -185,20 +182,17 @@ impl State {
     }
 
     /// The queues of a parent's lite topics, in the order of creation.
-    #[doc(hidden)]
     pub fn lite_queues(&self, topic: &Topic) -> impl Iterator<Item = QueueId> {
         self.lite_queues_from(topic, FIRST_QUEUE)
     }
 
     /// The same, starting at a queue.
-    #[doc(hidden)]
     pub fn lite_queues_from(&self, topic: &Topic, first: QueueId) -> impl Iterator<Item = QueueId> {
         let parent = self.catalog.topic(topic).into_iter();
         parent.flat_map(move |parent| parent.lite().from(first)).map(|(queue, _)| queue)
     }
 
     /// The lite topics whose names begin with `prefix`, ascending from `prefix` or after `after`.
-    #[doc(hidden)]
     pub fn lite_topics(
         &self,
         topic: &Topic,
@@ -225,7 +219,6 @@ impl State {
 
     /// Scans a batch of lite topics, starting at a queue. Those whose last message was stored
     /// before `idle_before` expire entirely. The others are trimmed according to `bounds`.
-    #[doc(hidden)]
     pub fn lite_expiry(
         &self,
         topic: &Topic,

@@ -43,7 +43,6 @@ impl State {
     }
 
     /// See `Queues::checksums`.
-    #[doc(hidden)]
     pub fn checksums(
         &self,
         topic: &Topic,

@@ -91,7 +91,6 @@ impl State {
     }
 
     /// Whether the group is beyond both the start and the last reset of any queue of the topic.
-    #[doc(hidden)]
     pub fn has_consumed(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
         let Some((group, (id, topic))) =
             self.catalog.groups.id(group).zip(self.catalog.topics.find(topic))
@@ -126,7 +125,6 @@ impl State {
     }
 
     /// [`State::backlog`] without `last_consumed`, and so without a read of the store.
-    #[doc(hidden)]
     pub fn backlog_counts(
         &self,
         group: &ConsumerGroup,
@@ -151,7 +149,6 @@ impl State {
     }
 
     /// The sum of [`Backlog::lag`] over these queues of a topic.
-    #[doc(hidden)]
     pub fn lag_in(&self, group: &ConsumerGroup, topic: &Topic, queues: Range<u32>) -> u64 {
         let mut lag = 0;
         for progress in self.progress_of_queues(group, topic, queues) {
@@ -162,7 +159,6 @@ impl State {
     }
 
     /// The first topic from this id on that the consumer group subscribes to.
-    #[doc(hidden)]
     pub fn next_subscribed_topic(
         &self,
         group: &ConsumerGroup,
@@ -187,7 +183,6 @@ impl State {
     }
 
     /// Whether a consumer group is one of [`State::groups_at_limit`].
-    #[doc(hidden)]
     pub fn is_group_at_limit(&self, group: &ConsumerGroup) -> bool {
         self.catalog.groups.id(group).is_some_and(|id| self.subscriptions.is_at_limit(id))
     }
@@ -222,7 +217,6 @@ impl State {
     }
 
     /// See [`Subscribe::since`]. `None` if the group does not read the topic.
-    #[doc(hidden)]
     pub fn subscribed_since(&self, group: &ConsumerGroup, topic: &Topic) -> Option<Timestamp> {
         let subscription = self
             .subscriptions
@@ -231,7 +225,6 @@ impl State {
     }
 
     /// On this node, changes whenever a subscription begins or ends, or a topic changes.
-    #[doc(hidden)]
     pub fn subscriptions_version(&self) -> u64 {
         self.subscriptions.version() + self.catalog.topics_version
     }
@@ -243,7 +236,6 @@ impl State {
     }
 
     /// The same at a later time than that of the log, which stands still in an idle broker group.
-    #[doc(hidden)]
     pub fn lock_holder_at(
         &self,
         group: &ConsumerGroup,

@@ -36,7 +36,6 @@ impl State {
         self.subscriptions.get(self.catalog.groups.id(group)?, self.catalog.topics.id(topic)?)
     }
 
-    #[doc(hidden)]
     pub fn handover_mark(&self, group: &ConsumerGroup, topic: &Topic) -> HandoverMark {
         let subscription = self.subscription(group, topic);
         HandoverMark {
@@ -51,13 +50,11 @@ impl State {
     }
 
     /// Whether the consumer group's settings or its locks show that it consumes in order.
-    #[doc(hidden)]
     pub fn is_ordered_group(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
         self.group(group).is_some_and(|config| config.fifo) || self.locks.has_any(group, topic)
     }
 
     /// Whether the topic takes only FIFO messages, or is marked as ordered.
-    #[doc(hidden)]
     pub fn is_ordered_topic(&self, topic: &Topic) -> bool {
         let is_fifo =
             self.topic(topic).is_some_and(|known| known.config().accepts == [MessageType::Fifo]);
@@ -65,7 +62,6 @@ impl State {
     }
 
     /// Whether the consumer group's pulls wait for the topic's hand-overs; see decision 48.
-    #[doc(hidden)]
     pub fn pulls_in_order(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
         let is_held_subscriber = self.subscription(group, topic).is_some_and(|subscription| {
             self.holds_subscribers(topic, subscription.finished_version())
@@ -75,7 +71,6 @@ impl State {
 
     /// Whether the placements above version `finished` hold the pulls of every subscribed consumer
     /// group. They do in an ordered topic, and after a move of the whole topic.
-    #[doc(hidden)]
     pub fn holds_subscribers(&self, topic: &Topic, finished: u64) -> bool {
         let Some(history) = self.catalog.placement_history(topic) else { return false };
 
@@ -86,7 +81,6 @@ impl State {
     }
 
     /// The offset at which the placement of a message ends in its queue; `None` for the current one.
-    #[doc(hidden)]
     pub fn placement_end(
         &self,
         topic: &Topic,
@@ -99,7 +93,6 @@ impl State {
 
     /// What a consumer group has not finished of the messages from earlier placements. The names
     /// are left empty.
-    #[doc(hidden)]
     pub fn handover_backlogs(&self, group: &ConsumerGroup, topic: &Topic) -> Vec<HandoverBacklog> {
         let Some(history) = self.catalog.placement_history(topic) else { return Vec::new() };
         let queues = self.topic(topic).map_or(0, TopicState::readable);
@@ -158,7 +151,6 @@ impl State {
 
     /// The queues in which a consumer group may have to wait, if it is ordered. The names are left
     /// empty.
-    #[doc(hidden)]
     pub fn held_queues(&self, group: &ConsumerGroup, topic: &Topic) -> Vec<HeldQueue> {
         let Some(history) = self.catalog.placement_history(topic) else { return Vec::new() };
         let finished = self.handover_mark(group, topic).finished;
@@ -177,19 +169,16 @@ impl State {
     }
 
     /// The in-flight records of a consumer group, in all topics.
-    #[doc(hidden)]
     pub fn in_flight_records(&self, group: &ConsumerGroup) -> usize {
         self.catalog.groups.id(group).map_or(0, |id| self.subscriptions.records_of(id))
     }
 
     /// The consumer groups with a lock on a queue of the topic, even an expired one.
-    #[doc(hidden)]
     pub fn orderly_groups(&self, topic: &Topic) -> Vec<&ConsumerGroup> {
         self.locks.groups_in(topic).collect()
     }
 
     /// The first message with this key, if that is in the topic's window at `now`.
-    #[doc(hidden)]
     pub fn find_key(
         &self,
         topic: &Topic,
@@ -201,7 +190,6 @@ impl State {
     }
 
     /// How long the topic's last key stays in its window.
-    #[doc(hidden)]
     pub fn keys_remain(&self, topic: &Topic, now: Timestamp) -> Duration {
         let id = self.catalog.topics.id(topic);
         let end =
@@ -210,7 +198,6 @@ impl State {
     }
 
     /// The number of keys in a topic's window, and whether it has keys to remove.
-    #[doc(hidden)]
     pub fn key_window_status(&self, topic: &Topic, now: Timestamp) -> (u64, bool) {
         let Some(id) = self.catalog.topics.id(topic) else { return (0, false) };
         let windows = &self.queues.key_windows;

@@ -15,7 +15,6 @@ const PROPOSAL_MS: u64 = 5000;
 
 impl State {
     /// When the timer of a send is really due. `timer` is what this attempt got, for `delay`.
-    #[doc(hidden)]
     pub fn first_due(
         &self,
         dedupe: u128,

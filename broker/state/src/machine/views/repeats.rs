@@ -10,7 +10,6 @@ use crate::store;
 impl State {
     /// Looks for the message that another broker group's send may repeat. That group cannot see how
     /// an open transaction here ends, so it must wait for one with the key.
-    #[doc(hidden)]
     pub fn find_repeat(
         &self,
         topic: &Topic,
@@ -28,7 +27,6 @@ impl State {
     }
 
     /// Whether the topic has a key in its window, or an open transaction that may add one.
-    #[doc(hidden)]
     pub fn has_keys(&self, topic: &Topic, now: Timestamp) -> bool {
         let Some(id) = self.catalog.topics.id(topic) else { return false };
         !self.keys_remain(topic, now).is_zero()
@@ -36,7 +34,6 @@ impl State {
     }
 
     /// Whether a recent send had this id.
-    #[doc(hidden)]
     pub fn knows_send(&self, send_id: u128) -> Result<bool, store::Error> {
         Ok(self.queues.dedupe.stamp_of(send_id)?.is_some())
     }

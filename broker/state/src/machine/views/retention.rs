@@ -123,7 +123,6 @@ impl State {
     }
 
     /// The entries of a topic that repeat a message.
-    #[doc(hidden)]
     pub fn copies_of(&self, topic: &Topic) -> LiveRefs {
         self.catalog
             .topics
@@ -252,7 +251,6 @@ impl State {
 
     /// Like [`Self::relocation_candidate`], on the assumption that every copy, retry and dead letter
     /// shares its message with another reference.
-    #[doc(hidden)]
     pub fn candidate_without_repeats(
         &self,
         share: u64,

@@ -8,7 +8,6 @@ use crate::machine::rollouts::{OffsetSet, Rollout, RolloutFilters};
 use crate::machine::state::State;
 
 impl State {
-    #[doc(hidden)]
     pub fn rollout(&self, group: &ConsumerGroup, topic: &Topic) -> Option<&Rollout> {
         if self.rollouts.is_empty() {
             return None;
@@ -17,7 +16,6 @@ impl State {
     }
 
     /// The recorded filters; `None` while the members agree. Lite subscriptions have no rollouts.
-    #[doc(hidden)]
     pub fn rollout_filters(
         &self,
         group: &ConsumerGroup,
@@ -28,19 +26,16 @@ impl State {
     }
 
     /// Whether the consumer group is ordered, or has been since its rollout began.
-    #[doc(hidden)]
     pub fn is_ordered_in_rollout(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
         self.is_ordered_group(group, topic)
             || self.rollout_filters(group, topic).is_some_and(|recorded| recorded.has_locked)
     }
 
-    #[doc(hidden)]
     pub fn rollouts_of(&self, group: &ConsumerGroup) -> impl Iterator<Item = (&Topic, &Rollout)> {
         let rollouts = self.rollouts.of_group(group);
         rollouts.map(|(topic, rollout)| (self.catalog.topics.get(topic).name(), rollout))
     }
 
-    #[doc(hidden)]
     pub fn set_aside(
         &self,
         group: &ConsumerGroup,
@@ -50,7 +45,6 @@ impl State {
         self.rollout(group, topic)?.set_aside.get(&queue)
     }
 
-    #[doc(hidden)]
     pub fn is_set_aside(
         &self,
         group: &ConsumerGroup,

@@ -17,7 +17,6 @@ use crate::store::TopicId;
 impl State {
     /// Returns a function that creates tickets for a queue's entries. Tickets of a deleted topic
     /// match nothing.
-    #[doc(hidden)]
     pub fn tickets(&self, topic: &Topic, queue: QueueId) -> impl Fn(QueueOffset) -> u64 + use<> {
         let id = self.catalog.topics.id(topic);
         let is_wide = id.is_some_and(|id| self.has_wide_tickets(id));
@@ -32,7 +31,6 @@ impl State {
         }
     }
 
-    #[doc(hidden)]
     pub fn ticket_of(&self, topic: &Topic, location: Location) -> u64 {
         match location {
             Location::Queue(queue, offset) => self.tickets(topic, queue)(offset),
@@ -42,7 +40,6 @@ impl State {
     }
 
     /// The part of a topic's id that its tickets hold.
-    #[doc(hidden)]
     pub fn topic_id_in_tickets(&self, topic: &Topic) -> Option<u32> {
         let id = self.catalog.topics.id(topic)?;
         Some(if self.has_wide_tickets(id) { id.0 } else { EntryTicket::short_topic_id(id.0) })
@@ -50,7 +47,6 @@ impl State {
 
     /// Whether several topics have had this ticket's topic id, so that the ticket alone names no
     /// message. That needs over 16,384 topics before feature level 9.
-    #[doc(hidden)]
     pub fn is_ambiguous_ticket(&self, ticket: u64) -> bool {
         let Some(Ticket::Entry(ticket)) = Ticket::from_bits(ticket) else { return false };
         self.topics_of(ticket).count() > 1
@@ -58,7 +54,6 @@ impl State {
 
     /// The retained entries that a ticket may name. More than one only if it is ambiguous, or if
     /// the topic has too many queues or messages for its bits.
-    #[doc(hidden)]
     pub fn entries_of(&self, ticket: u64) -> Vec<(Queue, QueueOffset)> {
         let mut entries = Vec::new();
         if let Some(Ticket::Entry(ticket)) = Ticket::from_bits(ticket) {

@@ -11,26 +11,22 @@ use crate::store::{self, TopicId};
 pub(super) const MAX_EXPIRED_OBJECTS: u64 = 1024;
 
 impl State {
-    #[doc(hidden)]
     pub fn tiered_topic(&self, topic: &Topic) -> Option<&TieredTopic> {
         self.tier.topics.get(&self.catalog.topics.id(topic)?)
     }
 
     /// The size of the messages that count against a topic's size limit.
-    #[doc(hidden)]
     pub fn topic_bytes(&self, topic: &Topic) -> u64 {
         self.stored_bytes(topic).saturating_sub(self.copies_of(topic).bytes)
     }
 
     /// The size of a topic's messages, with its copies.
-    #[doc(hidden)]
     pub fn stored_bytes(&self, topic: &Topic) -> u64 {
         self.retained_of(topic).bytes
             + self.tiered_topic(topic).map_or(0, |tiered| tiered.offloaded_bytes)
     }
 
     /// `Some` if the queue retains the message, and only an object holds it.
-    #[doc(hidden)]
     pub fn offloaded(
         &self,
         topic: &Topic,
@@ -45,7 +41,6 @@ impl State {
     }
 
     /// The object of an offloaded message.
-    #[doc(hidden)]
     pub fn object_of(
         &self,
         topic: &Topic,
@@ -56,7 +51,6 @@ impl State {
     }
 
     /// Where a queue begins in the first offloaded object that has a message from `time` or later.
-    #[doc(hidden)]
     pub fn object_start_at(
         &self,
         topic: &Topic,
@@ -73,7 +67,6 @@ impl State {
     }
 
     /// When a message entered its queue. For an offloaded one it is interpolated within its object.
-    #[doc(hidden)]
     pub fn entry_time(
         &self,
         topic: &Topic,
@@ -93,7 +86,6 @@ impl State {
 
     /// When the oldest message from `start(queue)` on that the replicas hold entered its queue.
     /// Lite topics do not count.
-    #[doc(hidden)]
     pub fn oldest_local_time(
         &self,
         topic: &Topic,

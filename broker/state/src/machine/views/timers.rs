@@ -64,7 +64,6 @@ impl State {
     }
 
     /// Like [`State::timer_page`], for the messages with a key hash that are due up to a time.
-    #[doc(hidden)]
     pub fn timers_with_key(
         &self,
         topic: &Topic,
@@ -78,7 +77,6 @@ impl State {
 
     /// Looks for the timers of deleted topics among the next `scanned`. Returns where the scan
     /// continues.
-    #[doc(hidden)]
     pub fn find_orphaned_timers(
         &self,
         from: TimerId,

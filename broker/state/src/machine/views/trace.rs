@@ -7,13 +7,11 @@ use crate::machine::subscriptions::{Delivery, Handle, InFlightKey};
 
 impl State {
     /// Whether a topic's own option is set.
-    #[doc(hidden)]
     pub fn is_traced(&self, topic: &Topic) -> bool {
         self.catalog.topics.id(topic).is_some_and(|id| self.catalog.is_traced(id))
     }
 
     /// Like [`Self::is_traced`], but also for the retries and dead letters of a traced topic.
-    #[doc(hidden)]
     pub fn may_hold_traced(&self, topic: &Topic) -> bool {
         let may_hold = |id| self.subscriptions.may_hold_traced(&self.catalog, id);
         !self.catalog.topic_options.by_id().is_empty()
@@ -21,7 +19,6 @@ impl State {
     }
 
     /// The only consumer group that receives an entry; `None` if all do.
-    #[doc(hidden)]
     pub fn recipient_of(&self, queue: &Queue, offset: QueueOffset) -> Option<ConsumerGroup> {
         let topic = self.catalog.topics.id(&queue.topic)?;
         let group = self.dead_letters.recipient((topic, queue.id, offset))?;
@@ -30,7 +27,6 @@ impl State {
     }
 
     /// The delivery that a handle names, and its client; `None` once it has been replaced or removed.
-    #[doc(hidden)]
     pub fn delivery_of(
         &self,
         group: &ConsumerGroup,

@@ -122,7 +122,6 @@ impl State {
     }
 
     /// The time of the next check for each sender of a topic.
-    #[doc(hidden)]
     pub fn first_checks(&self, id: TopicId) -> Vec<(Sender, Timestamp)> {
         let topic = self.catalog.topics.get(id).name();
 
@@ -136,7 +135,6 @@ impl State {
     }
 
     /// [`State::checks_due`] for one topic and sender.
-    #[doc(hidden)]
     pub fn checks_due_of(&self, sender: &Sender, now: Timestamp, limit: usize) -> Vec<Transaction> {
         let checks = self
             .catalog
@@ -149,7 +147,6 @@ impl State {
     }
 
     /// The senders of a topic's pending transactions.
-    #[doc(hidden)]
     pub fn transaction_senders(&self, topic: &Topic) -> Vec<ClientId> {
         let senders =
             self.catalog.topics.id(topic).and_then(|id| self.transactions.checks().get(&id));

@@ -8,7 +8,6 @@ use crate::machine::state::State;
 
 impl State {
     /// The messages below `ends` that the slowest consumer group has not read; all, if there is none.
-    #[doc(hidden)]
     pub fn most_unread(&self, topic: &Topic, ends: &[(QueueId, QueueOffset)]) -> u64 {
         match self
             .catalog
@@ -26,7 +25,6 @@ impl State {
 
     /// For each consumer group of a topic, how many messages below an offset in each queue it has
     /// not consumed: undelivered or unacknowledged. Groups without any are left out.
-    #[doc(hidden)]
     pub fn unread_below(
         &self,
         topic: &Topic,

@@ -104,7 +104,6 @@ impl Rocks {
     }
 
     /// Reads every block of the checkpoint in a directory, with RocksDB's checksums. Blocks.
-    #[doc(hidden)]
     pub fn verify(dir: &Path) -> Result<(), Error> {
         let copy = Self::open_read_only(&RocksConfig::new(dir))?;
         Family::ALL.into_iter().try_for_each(|family| copy.reread(family, &[], u64::MAX).map(drop))

@@ -40,7 +40,7 @@ layout! {
 pub struct AttributeRecord {
     pub version: u64,
     pub attributes: Attributes,
-    /// The `lite.sub.wildcard` of a consumer group, which the released [`Attributes`] cannot hold.
+    /// The `lite.sub.wildcard` of a consumer group. The encoding of [`Attributes`] has no room for it.
     pub wildcard: Option<String>,
 }
 

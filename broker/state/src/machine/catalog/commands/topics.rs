@@ -53,7 +53,6 @@ layout! {
 
 impl TopicConfig {
     /// Maximum number of broker groups in a placement that the encoding can hold.
-    #[doc(hidden)]
     pub const MAX_PLACEMENT: usize = u16::MAX as usize;
 }
 

@@ -61,14 +61,12 @@ impl Retry {
     }
 
     /// The two parts of [`Self::origin_id`].
-    #[doc(hidden)]
     pub fn origin_and_level(&self) -> (&str, Option<&str>) {
         let text = self.origin_id.as_str();
         text.split_once(' ').map_or((text, None), |(origin, level)| (origin, Some(level)))
     }
 
     /// Whether entries of this topic can have a retry record.
-    #[doc(hidden)]
     pub fn may_be_in(topic: &Topic) -> bool {
         topic.is_dead_letters() || proto::remoting::retrying_group(topic).is_some()
     }

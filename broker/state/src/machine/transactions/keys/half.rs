@@ -39,7 +39,6 @@ pub struct Half {
 }
 
 impl Half {
-    #[doc(hidden)]
     pub fn is_parked_before(&self, time: Timestamp) -> bool {
         self.parked && self.next_check < time
     }

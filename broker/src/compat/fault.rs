@@ -1,3 +1,0 @@
-//! Fault hooks for tests.
-
-pub use crate::settings::fault::{Fault, Hold};

@@ -1,3 +1,0 @@
-//! `broker inspect`: checks a data directory offline.
-
-pub use crate::settings::subcommands::Inspect;

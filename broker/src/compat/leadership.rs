@@ -1,3 +1,0 @@
-//! Starts and stops the leader's tasks.
-
-pub use crate::node::leadership::follow;

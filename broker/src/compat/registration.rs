@@ -1,3 +1,0 @@
-//! Registration with NameServers.
-
-pub use crate::node::registration::Registration;

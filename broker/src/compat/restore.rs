@@ -1,3 +1,0 @@
-//! `broker restore`: creates a replica from a backup.
-
-pub use crate::settings::subcommands::Restore;
