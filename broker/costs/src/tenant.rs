@@ -7,8 +7,8 @@ use proto::users::{Account, Record};
 use proto::v2::{self, FilterExpression, FilterType, MessageType};
 use proto::{ClientId, ConsumerGroup, Queue, QueueId, QueueOffset, Topic};
 
+use crate::machine::PutFilters;
 use crate::machine::apply::script::{config, delayed, half, pick, pop, put_topic};
-use crate::machine::rollouts::PutFilters;
 use crate::machine::{
     Append, AppendDeadLetter, AppendDelayed, AppendHalf, Attributes, Command, DeleteGroup,
     DeleteTopic, GroupConfig, LiteAction, LiteCommand, LiteStart, NewMessage, Pop, PutGroup,

@@ -20,6 +20,7 @@ pub mod offsets;
 mod placement;
 pub mod pop;
 pub mod queues;
+mod replay;
 pub mod retention;
 pub mod rollouts;
 pub mod state;
@@ -41,7 +42,7 @@ pub use base::outcome::{
     RecallOutcome, Rejection, ScheduleResult, StoredOnce, TimerId,
 };
 pub use catalog::commands::attributes::{AttributeRecord, Attributes};
-pub use catalog::commands::deletions::{DeletionSubject, MissedDeletion, RecordDeletion};
+pub use catalog::commands::deletions::{DeletionSubject, MissedDeletion};
 pub use catalog::commands::groups::{Backoff, DeleteGroup, GroupConfig, PutGroup, SwitchGroup};
 pub use catalog::commands::options::{OPTIONS_BYTES, PutGroupOptions, PutTopicOptions};
 pub use catalog::commands::quotas::{PutQuota, Quota, QuotaTarget};
@@ -53,8 +54,8 @@ pub use catalog::commands::spec::{
     PutGroupSpec, PutTopicSpec, PutWildcardGroup, Route, RouteKeys, Versioned,
 };
 pub use catalog::commands::topics::{
-    AddSubscriptions, CloseQueues, DeleteTopic, PutQueues, PutTopic, QueueCounts,
-    RemoveDrainedTopic, RetireTopic, Subscribe, TopicConfig,
+    AddSubscriptions, DeleteTopic, PutQueues, PutTopic, QueueCounts, RemoveDrainedTopic, Subscribe,
+    TopicConfig,
 };
 pub use catalog::placements::writable_hosts;
 pub use catalog::topics::TopicState;
@@ -83,6 +84,7 @@ pub use queues::keys::key_window::KeyRecord;
 pub use queues::keys::retained::LiveRefs;
 pub use queues::keys::retry::Retry;
 pub use queues::keys::send_key::SendKey;
+pub use replay::{CloseQueues, PutFilters, RecordDeletion, RetireTopic};
 pub use retention::commands::{Expire, Reference, Relocate, RelocatedMessage};
 pub use state::replicated::State;
 pub use subscriptions::DuePosition;

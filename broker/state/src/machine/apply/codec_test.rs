@@ -12,14 +12,15 @@ use crate::machine::catalog::commands::groups::Backoff;
 use crate::machine::catalog::commands::retention::Retention;
 use crate::machine::catalog::commands::settings::Setting;
 use crate::machine::catalog::{
-    CloseQueues, DeleteGroup, DeleteTopic, GroupConfig, PutGroup, PutLiveSetting, PutQuota,
-    PutRetention, PutSetting, PutTopic, Quota, QuotaTarget, RetireTopic, SwitchGroup, TopicConfig,
+    DeleteGroup, DeleteTopic, GroupConfig, PutGroup, PutLiveSetting, PutQuota, PutRetention,
+    PutSetting, PutTopic, Quota, QuotaTarget, SwitchGroup, TopicConfig,
 };
 use crate::machine::offsets::commands::ResetTo;
 use crate::machine::offsets::{CommitOffset, FollowReset, ResetOffsets};
 use crate::machine::pop::Pop;
 use crate::machine::pop::commands::{Pick, Redelivery};
 use crate::machine::queues::{Append, NewMessage};
+use crate::machine::replay::{CloseQueues, RetireTopic};
 use crate::machine::retention::commands::RelocatedMessage;
 use crate::machine::retention::{Expire, Reference, Relocate};
 use crate::machine::subscriptions::commands::RequeuedDelivery;

@@ -19,9 +19,8 @@ use crate::machine::catalog::commands::settings::Setting;
 use crate::machine::catalog::commands::spec::{Route, RouteKeys, Versioned};
 use crate::machine::catalog::commands::topics::QueueCounts;
 use crate::machine::catalog::{
-    CloseQueues, DeleteGroup, DeleteTopic, GroupConfig, PutGroup, PutLiveSetting, PutQuota,
-    PutRetention, PutSetting, PutTopic, PutTopicSpec, Quota, QuotaTarget, RecordDeletion,
-    RetireTopic, SwitchGroup, TopicConfig,
+    DeleteGroup, DeleteTopic, GroupConfig, PutGroup, PutLiveSetting, PutQuota, PutRetention,
+    PutSetting, PutTopic, PutTopicSpec, Quota, QuotaTarget, SwitchGroup, TopicConfig,
 };
 use crate::machine::dead_letters::{
     DeadLetterExpired, FailureCommand, Redrive, RedriveToGroup, ResendMessage, SendBack,
@@ -32,6 +31,7 @@ use crate::machine::offsets::{CommitOffset, FollowReset, ResetOffsets};
 use crate::machine::pop::Pop;
 use crate::machine::pop::commands::{Pick, Redelivery};
 use crate::machine::queues::{Append, NewMessage, Retry};
+use crate::machine::replay::{CloseQueues, RecordDeletion, RetireTopic};
 use crate::machine::retention::commands::RelocatedMessage;
 use crate::machine::retention::{Expire, Reference, Relocate};
 use crate::machine::rollouts::UpdateSetAside;

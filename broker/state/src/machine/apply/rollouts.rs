@@ -6,7 +6,7 @@ use crate::machine::base::{ApplyContext, Outcome, Rejection};
 use crate::machine::dead_letters::ResendMessage;
 use crate::machine::offsets::commands::{ResetOffsets, ResetTo};
 use crate::machine::pop::PopInRollout;
-use crate::machine::rollouts::{PutFilters, PutRollout, SetAsideAction, UpdateSetAside};
+use crate::machine::rollouts::{FilterList, PutRollout, SetAsideAction, UpdateSetAside};
 use crate::machine::state::State;
 use crate::store;
 
@@ -16,7 +16,7 @@ impl State {
             return Outcome::Rejected(Rejection::TopicNotFound);
         };
 
-        c.list.filters.truncate(PutFilters::MAX_FILTERS);
+        c.list.filters.truncate(FilterList::MAX_FILTERS);
         self.rollouts.edit(&mut self.core.batch, topic, &c.group).put_filters(c.list);
         Outcome::Done
     }

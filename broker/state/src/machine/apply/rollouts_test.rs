@@ -5,8 +5,9 @@ use proto::v2::FilterExpression;
 use proto::{QueueId, QueueOffset};
 
 use super::script::{Script, commit, group, pick, pop, reset, topic};
+use crate::machine::replay::PutFilters;
 use crate::machine::rollouts::SetAsideAction::{self, Add, Remove, Resend};
-use crate::machine::rollouts::{FilterStatus, PutFilters, PutRollout, UpdateSetAside};
+use crate::machine::rollouts::{FilterStatus, PutRollout, UpdateSetAside};
 use crate::machine::{Command, DeleteGroup, DeleteTopic, Expire, Pick, PopInRollout, ResetTo};
 
 const QUEUE: QueueId = QueueId(0);

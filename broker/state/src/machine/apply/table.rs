@@ -14,10 +14,9 @@ use crate::machine::base::level::{LEVEL, RaiseLevel};
 use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome};
 use crate::machine::catalog::agreed_limits::AgreedLimits;
 use crate::machine::catalog::{
-    AddSubscriptions, CloseQueues, DeleteGroup, DeleteTopic, PutGroup, PutGroupOptions,
-    PutGroupSpec, PutLiveSetting, PutQueues, PutQuota, PutRetention, PutSetting, PutTopic,
-    PutTopicOptions, PutTopicSpec, PutWildcardGroup, RecordDeletion, RemoveDrainedTopic,
-    RetireTopic, SwitchGroup,
+    AddSubscriptions, DeleteGroup, DeleteTopic, PutGroup, PutGroupOptions, PutGroupSpec,
+    PutLiveSetting, PutQueues, PutQuota, PutRetention, PutSetting, PutTopic, PutTopicOptions,
+    PutTopicSpec, PutWildcardGroup, RemoveDrainedTopic, SwitchGroup,
 };
 use crate::machine::dead_letters::WithMessage;
 use crate::machine::dead_letters::{
@@ -35,8 +34,9 @@ use crate::machine::placement::commands::{
 };
 use crate::machine::pop::{Pop, PopFifo, PopInRollout};
 use crate::machine::queues::{Append, AppendManyKeys};
+use crate::machine::replay::{CloseQueues, PutFilters, RecordDeletion, RetireTopic};
 use crate::machine::retention::{Expire, Relocate};
-use crate::machine::rollouts::{PutFilters, PutRollout, UpdateSetAside};
+use crate::machine::rollouts::{PutRollout, UpdateSetAside};
 use crate::machine::state::State;
 use crate::machine::subscriptions::{
     Ack, ChangeInvisible, ConfirmDeliveries, Release, Renew, Requeue,

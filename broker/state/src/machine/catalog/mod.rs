@@ -31,7 +31,7 @@ pub mod topics;
 mod trace;
 
 pub(crate) use commands::attributes::Attributes;
-pub(crate) use commands::deletions::{DeletionSubject, RecordDeletion};
+pub(crate) use commands::deletions::DeletionSubject;
 pub(crate) use commands::groups::{DeleteGroup, GroupConfig, PutGroup, SwitchGroup};
 pub(crate) use commands::options::{PutGroupOptions, PutTopicOptions};
 pub(crate) use commands::quotas::{PutQuota, Quota, QuotaTarget};
@@ -39,8 +39,7 @@ pub(crate) use commands::retention::PutRetention;
 pub(crate) use commands::settings::{PutLiveSetting, PutSetting, SettingKind};
 pub(crate) use commands::spec::{PutGroupSpec, PutTopicSpec, PutWildcardGroup};
 pub(crate) use commands::topics::{
-    AddSubscriptions, CloseQueues, DeleteTopic, PutQueues, PutTopic, RemoveDrainedTopic,
-    RetireTopic, Subscribe, TopicConfig,
+    AddSubscriptions, DeleteTopic, PutQueues, PutTopic, RemoveDrainedTopic, Subscribe, TopicConfig,
 };
 pub(crate) use topics::{TopicState, Topics};
 

@@ -1,41 +1,19 @@
 //! The commands of rollouts.
 
 use bytes::BytesMut;
-use proto::v2::FilterExpression;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Topic};
 
 use super::filters::FilterList;
 use crate::machine::base::codec::text;
 use crate::machine::base::{DecodeError, Encoding, Field, Input, layout};
 
-/// Replaces the recorded filters of a subscription. An empty list ends its rollout. Returns `Done`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PutFilters {
-    pub group: ConsumerGroup,
-    pub topic: Topic,
-    /// The oldest filter comes first.
-    pub filters: Vec<FilterExpression>,
-}
-
-layout!(struct PutFilters { group, topic, filters });
-
-impl PutFilters {
-    /// A full list may lack filters, so it counts as wanting every message.
-    pub const MAX_FILTERS: usize = 8;
-}
-
-/// Like [`PutFilters`], with the status of each filter and the order. Returns `Done`.
+/// Replaces the recorded filters of a subscription, with their statuses. An empty list ends its
+/// rollout. Returns `Done`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutRollout {
     pub group: ConsumerGroup,
     pub topic: Topic,
     pub list: FilterList,
-}
-
-impl From<PutFilters> for PutRollout {
-    fn from(PutFilters { group, topic, filters }: PutFilters) -> Self {
-        Self { group, topic, list: FilterList::awaited(filters) }
-    }
 }
 
 impl Encoding for PutRollout {
@@ -47,9 +25,11 @@ impl Encoding for PutRollout {
     }
 
     fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        let mut command = Self::from(PutFilters::decode(input)?);
-        command.list.decode_statuses(input)?;
-        Ok(command)
+        let group = input.field("consumer group")?;
+        let topic = input.field("topic")?;
+        let mut list = FilterList::awaited(input.field("filters")?);
+        list.decode_statuses(input)?;
+        Ok(Self { group, topic, list })
     }
 }
 

@@ -7,7 +7,7 @@ mod keys;
 mod offset_set;
 mod state;
 
-pub use commands::{PutFilters, PutRollout, SetAsideAction, UpdateSetAside};
+pub use commands::{PutRollout, SetAsideAction, UpdateSetAside};
 pub use filters::{FilterList, FilterStatus, RecordedFilter, RolloutFilters};
 pub(crate) use offset_set::OffsetSet;
 pub use state::Rollout;

@@ -26,10 +26,9 @@ use crate::machine::catalog::commands::retention::Retention;
 use crate::machine::catalog::commands::settings::Setting;
 use crate::machine::catalog::commands::topics::QueueCounts;
 use crate::machine::catalog::{
-    AddSubscriptions, Attributes, CloseQueues, DeleteGroup, DeleteTopic, GroupConfig, PutGroup,
-    PutGroupOptions, PutLiveSetting, PutQueues, PutQuota, PutRetention, PutSetting, PutTopic,
-    PutTopicOptions, Quota, QuotaTarget, RemoveDrainedTopic, RetireTopic, Subscribe, SwitchGroup,
-    TopicConfig,
+    AddSubscriptions, Attributes, DeleteGroup, DeleteTopic, GroupConfig, PutGroup, PutGroupOptions,
+    PutLiveSetting, PutQueues, PutQuota, PutRetention, PutSetting, PutTopic, PutTopicOptions,
+    Quota, QuotaTarget, RemoveDrainedTopic, Subscribe, SwitchGroup, TopicConfig,
 };
 use crate::machine::dead_letters::commands::MovedRetry;
 use crate::machine::dead_letters::{
@@ -46,6 +45,7 @@ use crate::machine::pop::commands::{Pick, Redelivery};
 use crate::machine::pop::fifo_commands::{FifoFresh, FifoPick, FifoRedelivery};
 use crate::machine::pop::{Pop, PopFifo};
 use crate::machine::queues::{Append, AppendManyKeys, NewMessage, Retry};
+use crate::machine::replay::{CloseQueues, RetireTopic};
 use crate::machine::retention::commands::RelocatedMessage;
 use crate::machine::retention::{Expire, Relocate};
 use crate::machine::state::State;

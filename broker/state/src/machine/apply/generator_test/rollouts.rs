@@ -5,9 +5,10 @@ use proto::v2::FilterExpression;
 use super::Generator;
 use crate::machine::apply::table::Command;
 use crate::machine::pop::commands::{OffsetsByQueue, PopInRollout};
+use crate::machine::replay::PutFilters;
 use crate::machine::rollouts::FilterStatus::{Awaited, Departed, Released};
 use crate::machine::rollouts::SetAsideAction::{Add, Remove, Resend};
-use crate::machine::rollouts::{FilterList, PutFilters, PutRollout, UpdateSetAside};
+use crate::machine::rollouts::{FilterList, PutRollout, UpdateSetAside};
 
 impl Generator<'_> {
     pub(super) fn rollout(&mut self) -> Command {

@@ -1,21 +1,10 @@
-//! The command that records a deletion which some broker group has missed.
+//! A deletion that some broker group has missed, as `RecordDeletion` and the store hold it.
 
 use std::fmt;
 
 use proto::{ConsumerGroup, Timestamp, Topic};
 
 use crate::machine::base::layout;
-
-/// Records a deletion in the whole cluster, unless it is known. Returns `Outcome::Done`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RecordDeletion {
-    pub subject: DeletionSubject,
-    pub deletion: MissedDeletion,
-    /// Also deletes the subject here, unless it was used, changed or restored since the deletion.
-    pub catches_up: bool,
-}
-
-layout!(struct RecordDeletion { subject, deletion, catches_up as "catches up" });
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DeletionSubject {

@@ -11,8 +11,8 @@ use crate::machine::base::{DecodeError, Encoding, Input, layout};
 /// Creates a topic, or replaces its settings. Returns `Outcome::TopicPut`.
 ///
 /// An existing topic accepts only a higher version, or identical settings. If the queue count is
-/// lowered, the surplus queues stop accepting messages and are erased once drained; see
-/// [`CloseQueues`]. Leaders therefore no longer propose it with a lower count.
+/// lowered, the surplus queues stop accepting messages and are erased once drained. Leaders
+/// therefore lower a count with [`PutQueues`] instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutTopic {
     pub topic: Topic,
@@ -27,7 +27,7 @@ layout!(struct PutTopic { topic, create_only, config });
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicConfig {
     /// Number of queues in this broker group that accept messages: ids `0..queues`. 0 if the topic
-    /// is only being drained; see [`RetireTopic`].
+    /// is only being drained.
     pub queues: u32,
     pub permission: Permission,
     /// Message types that may be sent, ascending. The API layer enforces them; the state only
@@ -91,27 +91,6 @@ pub struct DeleteTopic {
 }
 
 layout!(struct DeleteTopic { topic });
-
-/// Deletes a topic like [`DeleteTopic`], but only if it no longer accepts messages here and is
-/// drained: every subscribed group has consumed every message, and there are no delayed or half
-/// messages. Returns `Outcome::Done`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetireTopic {
-    pub topic: Topic,
-}
-
-layout!(struct RetireTopic { topic });
-
-/// Removes drained queues beyond a topic's queue count, highest id first. Does nothing if there are
-/// none. Returns `Outcome::Done`.
-///
-/// Leaders no longer propose it, but logs of earlier releases contain it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CloseQueues {
-    pub topic: Topic,
-}
-
-layout!(struct CloseQueues { topic });
 
 /// A topic's queue counts and permission on this broker group, as set by an administrator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

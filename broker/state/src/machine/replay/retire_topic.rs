@@ -1,11 +1,21 @@
-//! Applies `RetireTopic`: deletes a topic from this broker group once it is drained.
+//! `RetireTopic`, which deletes a topic from this broker group once it is drained.
 
-use proto::QueueId;
+use proto::{QueueId, Topic};
 
-use crate::machine::base::{Outcome, Rejection};
-use crate::machine::catalog::{DeleteTopic, RetireTopic, TopicState};
+use crate::machine::base::{Outcome, Rejection, layout};
+use crate::machine::catalog::{DeleteTopic, TopicState};
 use crate::machine::state::State;
 use crate::store::TopicId;
+
+/// Deletes a topic like [`DeleteTopic`], but only if it no longer accepts messages here and is
+/// drained: every subscribed group has consumed every message, and there are no delayed or half
+/// messages. Returns `Outcome::Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RetireTopic {
+    pub topic: Topic,
+}
+
+layout!(struct RetireTopic { topic });
 
 impl State {
     pub(crate) fn retire_topic(&mut self, c: RetireTopic) -> Outcome {

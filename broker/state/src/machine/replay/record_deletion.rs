@@ -1,13 +1,24 @@
-//! Applies `RecordDeletion`: follows a deletion that this broker group has missed, if that deletes
+//! `RecordDeletion`, which follows a deletion that this broker group has missed, if that deletes
 //! nothing newer than the operator's request. Only release 0.1.4 proposes the command.
 
 use proto::{QueueId, QueueOffset, Timestamp};
 
-use crate::machine::base::Outcome;
+use crate::machine::base::{Outcome, layout};
 use crate::machine::catalog::commands::deletions::MissedDeletion;
-use crate::machine::catalog::{DeleteGroup, DeleteTopic, DeletionSubject, RecordDeletion};
+use crate::machine::catalog::{DeleteGroup, DeleteTopic, DeletionSubject};
 use crate::machine::state::State;
 use crate::store::{self, TopicId};
+
+/// Records a deletion in the whole cluster, unless it is known. Returns `Outcome::Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordDeletion {
+    pub subject: DeletionSubject,
+    pub deletion: MissedDeletion,
+    /// Also deletes the subject here, unless it was used, changed or restored since the deletion.
+    pub catches_up: bool,
+}
+
+layout!(struct RecordDeletion { subject, deletion, catches_up as "catches up" });
 
 impl State {
     pub(crate) fn record_deletion(&mut self, c: RecordDeletion) -> Result<Outcome, store::Error> {
