@@ -89,7 +89,7 @@ fn plain_commands(name: &str) -> Vec<Command> {
         attributes: None,
     };
 
-    let mut options = GroupOptions {
+    let options = GroupOptions {
         group: name.to_owned(),
         notify_disabled: true,
         version: 1,

@@ -18,7 +18,6 @@ const TICKS: usize = 60;
 pub(crate) const MINUTE: usize = 6;
 const HOUR: Duration = Duration::from_hours(1);
 const HOURS: usize = 24;
-const DAY_MS: u64 = 24 * 3600 * 1000;
 /// The shortest time that a rate is averaged over.
 const SHORTEST_WINDOW: Duration = Duration::from_secs(1);
 
@@ -71,15 +70,13 @@ struct Counter {
     samples: VecDeque<Count>,
     /// Message counts at the last full hours.
     hours: VecDeque<u64>,
-    /// Message counts at the last two midnights (UTC).
-    midnights: [u64; 2],
 }
 
 impl Counter {
     fn new(now: Count) -> Self {
         let taken = Count::default();
         let samples = [Count::default()].into();
-        Self { now, taken, samples, hours: VecDeque::new(), midnights: [0; 2] }
+        Self { now, taken, samples, hours: VecDeque::new() }
     }
 
     fn in_a_day(&self) -> u64 {
@@ -102,7 +99,6 @@ struct RateState {
     counters: HashMap<Series, Counter>,
     /// The [`Series::Delivered`] among them, by consumer group.
     deliveries: HashMap<ConsumerGroup, Vec<Series>>,
-    day: u64,
     /// Times of the samples, oldest first; never empty.
     sample_times: VecDeque<Instant>,
     hour: Instant,
@@ -126,7 +122,6 @@ impl Rates {
         let state = RateState {
             counters: HashMap::new(),
             deliveries: HashMap::new(),
-            day: started.0 / DAY_MS,
             sample_times: [begun].into(),
             hour: begun,
         };
@@ -190,13 +185,12 @@ impl Rates {
 
     /// Samples the counters. Call it every [`TICK`].
     pub fn sample(&self) {
-        self.sample_at(Instant::now(), wall_now());
+        self.sample_at(Instant::now());
     }
 
-    fn sample_at(&self, now: Instant, wall: Timestamp) {
+    fn sample_at(&self, now: Instant) {
         let state = &mut *self.state();
         let is_new_hour = now.saturating_duration_since(state.hour) >= HOUR;
-        let is_new_day = std::mem::replace(&mut state.day, wall.0 / DAY_MS) != state.day;
         if is_new_hour {
             state.hour = now;
         }
@@ -206,9 +200,6 @@ impl Rates {
             push(&mut counter.samples, counter.now, kept);
             if is_new_hour {
                 push(&mut counter.hours, counter.now.messages, HOURS);
-            }
-            if is_new_day {
-                counter.midnights = [counter.midnights[1], counter.now.messages];
             }
             series.is_total() || !counter.is_idle()
         });
@@ -234,12 +225,12 @@ impl Rates {
     }
 
     /// Messages stored per second.
-    pub fn put_windows(&self) -> Windows {
+    pub(crate) fn put_windows(&self) -> Windows {
         self.windows(&Series::Put, |count| count.messages)
     }
 
     /// Messages delivered per second.
-    pub fn got_windows(&self) -> Windows {
+    pub(crate) fn got_windows(&self) -> Windows {
         self.windows(&Series::Got, |count| count.messages)
     }
 
@@ -250,22 +241,6 @@ impl Rates {
     /// The count of the last minute, and the exact length of that window.
     pub(crate) fn last_minute(&self, series: &Series) -> (Count, Duration) {
         self.state().since(series, MINUTE, Instant::now())
-    }
-
-    /// Messages that this process stored up to yesterday's midnight, today's, and now.
-    pub fn put_days(&self) -> [u64; 3] {
-        self.days(&Series::Put)
-    }
-
-    /// Messages that this process delivered up to yesterday's midnight, today's, and now.
-    pub fn got_days(&self) -> [u64; 3] {
-        self.days(&Series::Got)
-    }
-
-    fn days(&self, series: &Series) -> [u64; 3] {
-        let days =
-            |counter: &Counter| [counter.midnights[0], counter.midnights[1], counter.now.messages];
-        self.state().counters.get(series).map(days).unwrap_or_default()
     }
 
     /// Send throughput per topic, sorted by name.
@@ -385,7 +360,7 @@ mod tests {
         let topic = "t".parse().unwrap();
         let rates = Rates::begun_at(Timestamp(0), begun);
         send(&rates, &topic);
-        rates.sample_at(begun + TICK, Timestamp(0));
+        rates.sample_at(begun + TICK);
         assert_eq!(rates.state().since(&Series::Put, MINUTE, begun + TICK), (MESSAGE, TICK));
         rates.add([Series::Polls], Count { calls: 1, ..Count::default() });
         assert_eq!(rates.unrecorded(Some(&Series::Put)), [(Series::Put, MESSAGE)]);
@@ -404,7 +379,7 @@ mod tests {
             for _ in 0..(if tick <= 6 { 20 } else { 0 }) {
                 send(&rates, &topic);
             }
-            rates.sample_at(at(tick), Timestamp(u64::from(tick)));
+            rates.sample_at(at(tick));
         }
         let state = rates.state();
         let windows = state.windows(&Series::Put, |count| count.messages, at(12));
@@ -420,20 +395,6 @@ mod tests {
     }
 
     #[test]
-    fn days_begin_at_midnight() {
-        let begun = Instant::now();
-        let rates = Rates::begun_at(Timestamp(0), begun);
-        let series = [Series::Got, Series::Delivered("g".parse().unwrap(), "t".parse().unwrap())];
-        rates.add(series.clone(), MESSAGE);
-        rates.sample_at(begun, Timestamp(DAY_MS));
-        rates.add(series.clone(), MESSAGE);
-        rates.sample_at(begun, Timestamp(2 * DAY_MS));
-        rates.add(series.clone(), MESSAGE);
-        assert_eq!(rates.got_days(), [1, 2, 3]);
-        assert_eq!(rates.groups()[0].2.total.messages, 3);
-    }
-
-    #[test]
     fn what_was_idle_for_a_day_is_forgotten_and_what_is_of_a_day_is_no_more() {
         let begun = Instant::now();
         let rates = Rates::begun_at(Timestamp(0), begun);
@@ -442,7 +403,7 @@ mod tests {
         send(&rates, &idle);
         for hour in 1..=30 {
             send(&rates, &busy);
-            rates.sample_at(begun + HOUR * hour, Timestamp(0));
+            rates.sample_at(begun + HOUR * hour);
         }
         let topics = rates.topics();
         assert_eq!(topics.len(), 1, "{topics:?}");

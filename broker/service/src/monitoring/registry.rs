@@ -334,7 +334,7 @@ impl Metrics {
     }
 
     /// Records an RPC that completed with this RocketMQ status code (0: returned to the gateway).
-    pub fn rpc_completed(&self, rpc: Rpc, code: i32, took: Duration) {
+    pub(crate) fn rpc_completed(&self, rpc: Rpc, code: i32, took: Duration) {
         self.call_completed(GRPC, rpc, code, took);
     }
 
@@ -483,12 +483,12 @@ impl Metrics {
     }
 
     /// Records transaction checks sent to producers.
-    pub fn transactions_checked(&self, transactions: usize) {
+    pub(crate) fn transactions_checked(&self, transactions: usize) {
         self.transaction_checks.inc_by(count(transactions));
     }
 
     /// Records the end, at `now`, of a transaction that began at `born`.
-    pub fn transaction_ended(
+    pub(crate) fn transaction_ended(
         &self,
         topic: &Topic,
         verdict: Verdict,

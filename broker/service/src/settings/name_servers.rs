@@ -10,7 +10,7 @@ use super::{
 
 pub const KEY: &str = "namesrv";
 /// The replicated record of the addresses that an override of [`KEY`] replaces. It is no setting.
-pub const REPLACED_KEY: &str = "namesrv.replaced";
+pub(crate) const REPLACED_KEY: &str = "namesrv.replaced";
 
 /// A value of `namesrv`, and its origin as `getBrokerConfig` shows it.
 #[derive(Debug, Clone)]

@@ -93,10 +93,10 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
 }
 
 /// A scan callback: receives a key and a value, and returns whether to continue.
-pub type ScanVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Error> + 'a;
+pub(crate) type ScanVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, Error> + 'a;
 
 /// A callback that reads a checkpoint of a store.
-pub type CheckpointVisitor<'a> = dyn FnMut(&dyn Kv) -> Result<(), Error> + 'a;
+pub(crate) type CheckpointVisitor<'a> = dyn FnMut(&dyn Kv) -> Result<(), Error> + 'a;
 
 /// When a flush must complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -254,7 +254,7 @@ impl Batch {
     }
 
     /// Deletes every key in `from..below`.
-    pub fn delete_range(&mut self, family: Family, from: &[u8], below: &[u8]) {
+    pub(crate) fn delete_range(&mut self, family: Family, from: &[u8], below: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(from);
         self.bytes.extend_from_slice(below);

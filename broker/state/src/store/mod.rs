@@ -9,13 +9,13 @@
 //! Integers are big-endian, so that keys sort as numbers.
 
 pub mod data_dir;
-pub mod ids;
-pub mod kv;
+pub(crate) mod ids;
+pub(crate) mod kv;
 pub(crate) mod manifest;
-pub mod memory;
+pub(crate) mod memory;
 pub mod prefix;
 pub(crate) mod range_deletions;
-pub mod rocks;
+pub(crate) mod rocks;
 pub(crate) mod text;
 
 pub(crate) use ids::ConsumerGroupId;

@@ -1,6 +1,6 @@
 //! The table of commands, the apply loop and the digest.
 
-pub mod adapter;
+pub(crate) mod adapter;
 #[cfg(test)]
 mod aging_test;
 #[cfg(test)]
@@ -10,7 +10,7 @@ mod codec_test;
 #[cfg(test)]
 mod deferred_test;
 mod digest;
-pub mod entries;
+pub(crate) mod entries;
 #[cfg(test)]
 mod fifo_test;
 #[cfg(any(test, count_steps))]
@@ -22,13 +22,13 @@ mod keys_test;
 #[cfg(test)]
 mod limits_test;
 mod lite;
-pub mod mark;
+pub(crate) mod mark;
 mod raise_level;
 mod rollouts;
 #[cfg(test)]
 mod rollouts_test;
 #[cfg(any(test, feature = "test-support"))]
 pub mod script;
-pub mod table;
+pub(crate) mod table;
 #[cfg(test)]
 mod tier_test;

@@ -10,15 +10,15 @@ pub const QUEUES: u32 = 1_000_000;
 /// Lite topics of all parent topics, at about 250 bytes of memory each.
 pub const LITE_TOPICS: usize = proto::limits::LITE_TOPICS;
 /// Pairs of a client and a lite topic that it subscribes to, at about 200 bytes of memory each.
-pub const LITE_SUBSCRIPTIONS: usize = 2_000_000;
+pub(crate) const LITE_SUBSCRIPTIONS: usize = 2_000_000;
 /// Lite subscriptions of one consumer group.
-pub const LITE_SUBSCRIPTIONS_PER_GROUP: usize = 1_000_000;
+pub(crate) const LITE_SUBSCRIPTIONS_PER_GROUP: usize = 1_000_000;
 /// Consumer groups.
-pub const CONSUMER_GROUPS: u32 = 100_000;
+pub(crate) const CONSUMER_GROUPS: u32 = 100_000;
 /// Quotas of topics, consumer groups and clients.
-pub const QUOTAS: u32 = 100_000;
+pub(crate) const QUOTAS: u32 = 100_000;
 /// Broker settings changed at run time.
-pub const LIVE_SETTINGS: u32 = 256;
+pub(crate) const LIVE_SETTINGS: u32 = 256;
 /// Unacknowledged deliveries of one consumer group in one queue. At the limit, the queue delivers
 /// no new messages until some are acknowledged.
 pub const IN_FLIGHT_PER_QUEUE: u32 = 65_536;
@@ -28,29 +28,29 @@ pub const IN_FLIGHT: usize = 1_000_000;
 /// In-flight records of one consumer group. A record covers up to 64 messages.
 pub const IN_FLIGHT_PER_GROUP: usize = 131_072;
 /// In-flight records reserved for each consumer group, regardless of other groups' usage.
-pub const IN_FLIGHT_RESERVE: usize = 2_048;
+pub(crate) const IN_FLIGHT_RESERVE: usize = 2_048;
 
 /// Pending delayed messages. They are kept in the store, at about 60 bytes each.
 pub const TIMERS: u64 = 100_000_000;
 /// How long after its due time a delayed message is still reported as recalled or delivered, in log
 /// time.
-pub const RECALL_WINDOW: Duration = Duration::from_hours(24);
+pub(crate) const RECALL_WINDOW: Duration = Duration::from_hours(24);
 /// How long a send is deduplicated, in log time.
 pub const DEDUPE_WINDOW: Duration = Duration::from_secs(10 * 60);
 /// How many of the latest sends are deduplicated. They are kept in memory, at 40 bytes each.
-pub const DEDUPE_SENDS: u64 = 1 << 20;
+pub(crate) const DEDUPE_SENDS: u64 = 1 << 20;
 /// Unresolved transactions, including parked ones. They are kept in memory, at 250 bytes each.
 pub const TRANSACTIONS: u32 = 262_144;
 /// How long a transaction's resolution is retained, in log time.
-pub const RESOLUTION_WINDOW: Duration = Duration::from_hours(24);
+pub(crate) const RESOLUTION_WINDOW: Duration = Duration::from_hours(24);
 /// How many of the latest resolutions are retained. They are kept in memory, at 70 bytes each.
-pub const RESOLUTIONS: usize = 262_144;
+pub(crate) const RESOLUTIONS: usize = 262_144;
 
 /// How long a queue lock lasts. Classic clients renew it every 20 s and trust it for 30 s.
-pub const QUEUE_LOCK: Duration = Duration::from_secs(60);
+pub(crate) const QUEUE_LOCK: Duration = Duration::from_secs(60);
 
 /// Queue locks of all consumer groups; further ones are not granted.
-pub const QUEUE_LOCKS: usize = 262_144;
+pub(crate) const QUEUE_LOCKS: usize = 262_144;
 
 const _: () = assert!((IN_FLIGHT_PER_QUEUE as usize) < IN_FLIGHT);
 

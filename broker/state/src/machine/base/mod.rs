@@ -1,14 +1,14 @@
 //! The types that every feature uses: encoding, feature levels, outcomes and limits.
 
-pub mod codec;
+pub(crate) mod codec;
 pub(crate) mod core;
 pub(crate) mod expiring;
 pub(crate) mod fields;
-pub mod hasher;
+pub(crate) mod hasher;
 pub mod keys;
 pub mod level;
 pub mod limits;
-pub mod outcome;
+pub(crate) mod outcome;
 pub(crate) mod send_total;
 pub mod trace;
 

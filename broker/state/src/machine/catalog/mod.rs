@@ -4,9 +4,9 @@
 pub mod agreed_limits;
 mod attributes;
 mod changes;
-pub mod commands;
+pub(crate) mod commands;
 pub(crate) mod groups;
-pub mod keys;
+pub(crate) mod keys;
 mod lite_queues;
 pub(crate) mod lite_registry;
 mod live_settings;
@@ -27,7 +27,7 @@ mod settings;
 #[cfg(test)]
 mod spec_test;
 mod tombstones;
-pub mod topics;
+pub(crate) mod topics;
 mod trace;
 
 pub(crate) use commands::attributes::Attributes;

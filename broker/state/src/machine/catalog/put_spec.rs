@@ -192,7 +192,7 @@ impl Catalog {
         let history = keys.as_ref().map(|keys| self.history_before(topic, keys));
         let write = config.queues;
         let is_plain = counts == QueueCounts::plain(write, config.permission);
-        // As with the released commands, a plain new topic has no time at which queues were opened.
+        // As with `PutTopic`, a plain new topic has no time at which queues were opened.
         if is_plain && options.is_none() && self.topic(topic).is_none() {
             let put = PutTopic { topic: topic.clone(), config, create_only: true };
             assert!(matches!(self.create_topic(core, put), Outcome::TopicPut { .. }), "{CHECKED}");

@@ -5,7 +5,7 @@ mod copies;
 mod dead_letter;
 mod exclusive;
 mod expired;
-pub mod keys;
+pub(crate) mod keys;
 mod move_retries;
 mod records;
 mod redrive;

@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(script.execute(delete()), Outcome::Done);
         assert_eq!(script.effects, [Effect::GroupChanged { group: group() }]);
         assert_eq!(script.state.group(&group()), None);
-        assert_eq!(script.state.earliest_due(), None);
+        assert_eq!(script.state.next_due(&group(), &topic()), None);
         let rejected = Outcome::Rejected(Rejection::GroupNotFound);
         assert_eq!(script.execute(delete()), rejected);
         let mut script = script.restarted();

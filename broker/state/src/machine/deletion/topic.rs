@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(state.topics().count(), 0);
         assert_eq!(state.all_progress(&group()).count(), 0);
         assert!(state.find_by_key(&topic(), 7, 9).unwrap().is_empty());
-        assert_eq!(state.earliest_due(), None);
+        assert_eq!(state.next_due(&group(), &topic()), None);
         assert_ne!(state.digest(), empty);
         let rejected = Outcome::Rejected(Rejection::TopicNotFound);
         assert_eq!(script.execute(delete()), rejected);

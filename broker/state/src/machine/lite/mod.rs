@@ -5,7 +5,7 @@
 
 #[cfg(test)]
 mod apply_test;
-pub mod commands;
+pub(crate) mod commands;
 #[cfg(test)]
 mod commands_test;
 pub(crate) mod queues;

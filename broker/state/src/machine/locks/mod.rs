@@ -1,6 +1,6 @@
 //! The queue locks of orderly consumers.
 
-pub mod commands;
+pub(crate) mod commands;
 pub(crate) mod keys;
 pub(crate) mod state;
 

@@ -1,7 +1,7 @@
 //! Consumer offsets: commits, resets, and the subscriptions of pull consumers.
 
 pub mod admissions;
-pub mod commands;
+pub(crate) mod commands;
 pub(crate) mod commit;
 pub mod forks;
 pub mod former_readers;

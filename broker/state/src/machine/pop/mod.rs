@@ -1,8 +1,8 @@
 //! Pops: deliveries of messages that stay invisible until they are acknowledged or expire.
 
-pub mod commands;
+pub(crate) mod commands;
 mod fifo;
-pub mod fifo_commands;
+pub(crate) mod fifo_commands;
 mod unordered;
 
 pub(crate) use commands::{Pop, PopInRollout};

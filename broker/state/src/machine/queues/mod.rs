@@ -1,13 +1,13 @@
 //! Consume queues: their entries, deduplication, the key index, and the references into the log.
 
 mod append;
-pub mod commands;
+pub(crate) mod commands;
 mod dedupe;
-pub mod entries;
+pub(crate) mod entries;
 mod fingerprints;
 mod histories;
 mod key_windows;
-pub mod keys;
+pub(crate) mod keys;
 pub(crate) mod message_keys;
 mod read_ahead;
 pub(crate) mod retained;

@@ -1,6 +1,6 @@
 //! Expires and relocates messages.
 
-pub mod commands;
+pub(crate) mod commands;
 mod expire;
 mod relocate;
 

@@ -1,6 +1,6 @@
 //! The whole state, which owns the parts of all features.
 
 mod appliers;
-pub mod replicated;
+pub(crate) mod replicated;
 
 pub(crate) use replicated::State;

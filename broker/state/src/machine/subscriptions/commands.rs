@@ -34,11 +34,6 @@ layout! {
     }
 }
 
-impl Ack {
-    /// Maximum number of handles in one command.
-    pub const MAX_HANDLES: usize = u16::MAX as usize;
-}
-
 /// Sets one delivery's deadline to `invisible_ms` after log time, and stops its automatic renewal.
 /// Returns `Outcome::InvisibleChanged`.
 ///

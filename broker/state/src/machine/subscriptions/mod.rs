@@ -7,7 +7,7 @@ mod ack;
 pub(crate) mod blocks;
 mod change_invisible;
 pub(crate) mod clients;
-pub mod commands;
+pub(crate) mod commands;
 mod confirm;
 mod in_flight;
 pub mod keys;

@@ -81,7 +81,7 @@ fn pop_ordered(
 fn a_batch_is_one_record_once_the_level_allows_it_and_older_handles_stay_valid() {
     let mut script = Script::with_messages(64);
     let mut granted = script.pops_range(0..32);
-    assert_eq!(stored_records(&mut script), 32, "the released format");
+    assert_eq!(stored_records(&mut script), 32, "one record for each message");
     raise(&mut script);
     granted.extend(script.pops_range(32..64));
     assert_eq!(stored_records(&mut script), 33);

@@ -127,8 +127,6 @@ pub struct Subscriptions {
     by_topic: BTreeSet<(TopicId, ConsumerGroupId)>,
     /// Subscriptions removed since the state was opened.
     ended: u64,
-    /// The next delivery deadline of each subscription, earliest first.
-    next_due: BTreeSet<(Timestamp, ConsumerGroupId, TopicId)>,
     clients: Clients,
     /// In-flight entries of all consumer groups, and of each that has any.
     entries: usize,
@@ -267,17 +265,6 @@ impl Subscriptions {
         later.next().map(|((_, topic), _)| *topic)
     }
 
-    /// Subscriptions with a delivery that expires at or before `until`.
-    pub(crate) fn due(
-        &self,
-        until: Timestamp,
-    ) -> impl Iterator<Item = ((ConsumerGroupId, TopicId), &Subscription)> {
-        let ended = ..=(until, ConsumerGroupId(u32::MAX), TopicId(u32::MAX));
-        self.next_due
-            .range(ended)
-            .map(|(_, group, topic)| ((*group, *topic), &self.map[&(*group, *topic)]))
-    }
-
     /// The consumer groups that subscribe to a topic, ascending.
     pub(crate) fn groups_of(&self, topic: TopicId) -> Vec<ConsumerGroupId> {
         let groups = (topic, ConsumerGroupId(0))..=(topic, ConsumerGroupId(u32::MAX));
@@ -289,9 +276,6 @@ impl Subscriptions {
         let Some(gone) = self.map.remove(&(group, topic)) else { return };
         self.by_topic.remove(&(topic, group));
         self.ended += 1;
-        if let Some(due) = gone.in_flight.next_due() {
-            self.next_due.remove(&(due, group, topic));
-        }
         for (_, _, entry) in gone.in_flight.entries() {
             self.entry_removed(group, &entry.record);
         }
@@ -318,11 +302,6 @@ impl Subscriptions {
             self.write(batch);
             self.end(group, topic);
         }
-    }
-
-    /// The earliest delivery deadline.
-    pub(crate) fn next_due(&self) -> Option<Timestamp> {
-        self.next_due.first().map(|(due, ..)| *due)
     }
 
     pub(crate) fn client(&self, slot: ClientSlot) -> &ClientId {
@@ -481,17 +460,17 @@ impl Subscriptions {
     }
 
     fn insert(&mut self, place: keys::progress::ProgressKey, page: Page, entry: Entry) {
-        let (group, _, queue) = place;
+        let (group, topic, queue) = place;
         let shared = self.shared;
-        let before = self.change(place, |subscription| {
-            let progress = subscription.of_mut(queue);
-            assert!(page.last(entry.mask) < progress.next, "in flight means below next");
-            progress.in_flight += entry.mask.count_ones();
-            if entry.record.delivery.attempt == 0 {
-                progress.waiting += entry.mask.count_ones();
-            }
-            subscription.in_flight.insert(queue, page, entry, shared)
-        });
+        let subscription = self.get_or_add(group, topic);
+        let progress = subscription.of_mut(queue);
+        assert!(page.last(entry.mask) < progress.next, "in flight means below next");
+        progress.in_flight += entry.mask.count_ones();
+        if entry.record.delivery.attempt == 0 {
+            progress.waiting += entry.mask.count_ones();
+        }
+        let before = subscription.in_flight.insert(queue, page, entry, shared);
+
         self.dirty.entry((place, page)).or_default().note(before, before | entry.mask);
         if before == 0 {
             self.clients.take_again(entry.record.client);
@@ -507,19 +486,18 @@ impl Subscriptions {
         page: Page,
         mask: u64,
     ) -> u32 {
-        let (group, _, queue) = place;
-        let removed = self.change(place, |subscription| {
-            let old = subscription.in_flight.remove(queue, page, mask)?;
-            let progress = subscription.of_mut(queue);
-            let count = (old.mask & mask).count_ones();
-            progress.in_flight -= count;
-            if old.record.delivery.attempt == 0 {
-                progress.waiting -= count;
-            }
-            assert!(progress.waiting <= progress.in_flight, "waiting messages count as in flight");
-            Some((old, count))
-        });
-        let Some((old, count)) = removed else { return 0 };
+        let (group, topic, queue) = place;
+        let subscription = self.get_or_add(group, topic);
+        let Some(old) = subscription.in_flight.remove(queue, page, mask) else { return 0 };
+
+        let progress = subscription.of_mut(queue);
+        let count = (old.mask & mask).count_ones();
+        progress.in_flight -= count;
+        if old.record.delivery.attempt == 0 {
+            progress.waiting -= count;
+        }
+        assert!(progress.waiting <= progress.in_flight, "waiting messages count as in flight");
+
         self.dirty.entry((place, page)).or_default().note(old.mask, old.mask & !mask);
         if old.mask & !mask == 0 {
             self.entry_removed(group, &old.record);
@@ -560,25 +538,6 @@ impl Subscriptions {
         f(&mut record.delivery);
         self.put(place, record);
         record.delivery
-    }
-
-    /// Runs `f`, and updates the index by next deadline.
-    fn change<R>(
-        &mut self,
-        place: keys::progress::ProgressKey,
-        f: impl FnOnce(&mut Subscription) -> R,
-    ) -> R {
-        let (group, topic, _) = place;
-        let key = (group, topic);
-        let subscription = self.get_or_add(group, topic);
-        let before = subscription.in_flight.next_due();
-        let result = f(subscription);
-        let after = subscription.in_flight.next_due();
-        if before != after {
-            before.map(|due| self.next_due.remove(&(due, key.0, key.1)));
-            after.map(|due| self.next_due.insert((due, key.0, key.1)));
-        }
-        result
     }
 }
 

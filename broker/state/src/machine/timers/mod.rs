@@ -1,7 +1,7 @@
 //! Delayed messages: timers that put a stored message into its queue when it is due.
 
 mod append;
-pub mod commands;
+pub(crate) mod commands;
 mod drop_timers;
 mod fire;
 pub mod keys;

@@ -2,11 +2,11 @@
 
 mod append;
 pub(crate) mod check;
-pub mod commands;
+pub(crate) mod commands;
 pub(crate) mod end;
 mod expire;
 mod half_keys;
-pub mod keys;
+pub(crate) mod keys;
 pub(crate) mod state;
 
 pub(crate) use commands::{

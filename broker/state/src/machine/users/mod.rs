@@ -1,6 +1,6 @@
 //! Users and their policies.
 
-pub mod commands;
+pub(crate) mod commands;
 mod keys;
 pub(crate) mod records;
 

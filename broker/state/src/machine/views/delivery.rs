@@ -298,19 +298,6 @@ impl State {
         subscription.in_flight.replayable(attempt_id, slot).next().is_some()
     }
 
-    /// Every consumer group and topic with a delivery that has expired at `now`.
-    pub fn all_due(&self, now: Timestamp) -> impl Iterator<Item = (&ConsumerGroup, &Topic)> {
-        self.subscriptions.due(now).map(|((group, topic), _)| {
-            (self.catalog.groups.name(group), self.catalog.topics.get(topic).name())
-        })
-    }
-
-    /// The earliest deadline of any in-flight delivery.
-    #[must_use]
-    pub fn earliest_due(&self) -> Option<Timestamp> {
-        self.subscriptions.next_due()
-    }
-
     /// Up to `limit` clients and queues with auto-renewed deliveries that expire at or before
     /// `until`. Each needs a `Renew` if its client is alive. Unconfirmed deliveries are left out:
     /// `trusted_since` returns the time from which a client's receive responses are known to have

@@ -176,13 +176,14 @@ impl State {
     }
 
     /// The consumer groups that are at an in-flight limit in any queue.
-    pub fn groups_at_limit(&self) -> impl Iterator<Item = &ConsumerGroup> {
+    #[cfg(test)]
+    pub(crate) fn groups_at_limit(&self) -> impl Iterator<Item = &ConsumerGroup> {
         let holders = self.subscriptions.records_by_group().keys();
         let at_limit = holders.filter(|group| self.subscriptions.is_at_limit(**group));
         at_limit.map(|group| self.catalog.groups.name(*group))
     }
 
-    /// Whether a consumer group is one of [`State::groups_at_limit`].
+    /// Whether a consumer group is at an in-flight limit in any queue.
     pub fn is_group_at_limit(&self, group: &ConsumerGroup) -> bool {
         self.catalog.groups.id(group).is_some_and(|id| self.subscriptions.is_at_limit(id))
     }

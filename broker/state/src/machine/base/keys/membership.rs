@@ -15,10 +15,10 @@ const KEY: [u8; 1] = [store::prefix::MEMBERSHIP];
 ///
 /// # Errors
 /// The store cannot be read.
-pub fn load(kv: &dyn Kv) -> Result<Option<Bytes>, Error> {
+pub(crate) fn load(kv: &dyn Kv) -> Result<Option<Bytes>, Error> {
     Ok(kv.get(Family::State, &KEY)?.map(Bytes::from))
 }
 
-pub fn put(batch: &mut Batch, membership: &[u8]) {
+pub(crate) fn put(batch: &mut Batch, membership: &[u8]) {
     batch.put(Family::State, &KEY, membership);
 }

@@ -1,7 +1,7 @@
 //! The records that describe the state as a whole.
 
-pub mod frontier;
+pub(crate) mod frontier;
 pub mod level;
-pub mod membership;
-pub mod next_ids;
-pub mod purge;
+pub(crate) mod membership;
+pub(crate) mod next_ids;
+pub(crate) mod purge;

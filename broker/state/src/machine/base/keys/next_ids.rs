@@ -12,12 +12,12 @@ const KEY: [u8; 1] = [store::prefix::NEXT_IDS];
 
 /// The next unassigned ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NextIds {
+pub(crate) struct NextIds {
     pub topic: TopicId,
     pub group: ConsumerGroupId,
 }
 
-pub fn put(batch: &mut Batch, next: NextIds) {
+pub(crate) fn put(batch: &mut Batch, next: NextIds) {
     batch.put(Family::State, &KEY, &value(next));
 }
 
@@ -25,7 +25,7 @@ pub fn put(batch: &mut Batch, next: NextIds) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv) -> Result<NextIds, Error> {
+pub(crate) fn load(kv: &dyn Kv) -> Result<NextIds, Error> {
     match kv.get(Family::State, &KEY)? {
         None => Ok(NextIds { topic: TopicId(0), group: ConsumerGroupId(0) }),
         Some(bytes) => {

@@ -49,7 +49,7 @@ const BY_SUBSCRIPTION: [u8; 5] = [
 ];
 
 /// Deletes a topic and its queues, but not the consumer groups' state for it.
-pub fn topic(batch: &mut Batch, topic: TopicId) {
+pub(crate) fn topic(batch: &mut Batch, topic: TopicId) {
     for prefix in BY_TOPIC {
         remove(batch, Family::State, &[&[prefix], &topic.0.to_be_bytes()]);
     }
@@ -57,14 +57,14 @@ pub fn topic(batch: &mut Batch, topic: TopicId) {
 }
 
 /// Deletes a consumer group and its state for all topics.
-pub fn group(batch: &mut Batch, group: ConsumerGroupId) {
+pub(crate) fn group(batch: &mut Batch, group: ConsumerGroupId) {
     for prefix in BY_GROUP {
         remove(batch, Family::State, &[&[prefix], &group.0.to_be_bytes()]);
     }
 }
 
 /// Deletes one consumer group's state for one topic.
-pub fn subscription(batch: &mut Batch, group: ConsumerGroupId, topic: TopicId) {
+pub(crate) fn subscription(batch: &mut Batch, group: ConsumerGroupId, topic: TopicId) {
     for prefix in BY_SUBSCRIPTION {
         let parts: [&[u8]; 3] = [&[prefix], &group.0.to_be_bytes(), &topic.0.to_be_bytes()];
         remove(batch, Family::State, &parts);

@@ -1,11 +1,11 @@
 //! The commands that change the catalog.
 
-pub mod attributes;
+pub(crate) mod attributes;
 pub(crate) mod deletions;
-pub mod groups;
+pub(crate) mod groups;
 pub(crate) mod options;
-pub mod quotas;
-pub mod retention;
-pub mod settings;
+pub(crate) mod quotas;
+pub(crate) mod retention;
+pub(crate) mod settings;
 pub(crate) mod spec;
-pub mod topics;
+pub(crate) mod topics;

@@ -15,7 +15,12 @@ use crate::machine::base::Encoding;
 use crate::machine::catalog::commands::groups::GroupConfig;
 use crate::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, corrupt};
 
-pub fn put(batch: &mut Batch, id: ConsumerGroupId, name: &ConsumerGroup, config: &GroupConfig) {
+pub(crate) fn put(
+    batch: &mut Batch,
+    id: ConsumerGroupId,
+    name: &ConsumerGroup,
+    config: &GroupConfig,
+) {
     batch.put(Family::State, &key(id), &value(name, config));
 }
 
@@ -23,7 +28,9 @@ pub fn put(batch: &mut Batch, id: ConsumerGroupId, name: &ConsumerGroup, config:
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv) -> Result<Vec<(ConsumerGroupId, ConsumerGroup, GroupConfig)>, Error> {
+pub(crate) fn load(
+    kv: &dyn Kv,
+) -> Result<Vec<(ConsumerGroupId, ConsumerGroup, GroupConfig)>, Error> {
     const RECORD: &str = "consumer group";
     let mut groups = Vec::new();
     let range = ([store::prefix::CONSUMER_GROUP], [store::prefix::CONSUMER_GROUP + 1]);

@@ -13,13 +13,13 @@ use crate::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, corrupt};
 
 /// Consumer group metadata that is not part of its settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct GroupMetadata {
+pub(crate) struct GroupMetadata {
     pub born: u64,
     /// Whether the group may receive messages.
     pub enabled: bool,
 }
 
-pub fn put(batch: &mut Batch, group: ConsumerGroupId, metadata: &GroupMetadata) {
+pub(crate) fn put(batch: &mut Batch, group: ConsumerGroupId, metadata: &GroupMetadata) {
     batch.put(Family::State, &key(group), &value(metadata));
 }
 
@@ -27,7 +27,7 @@ pub fn put(batch: &mut Batch, group: ConsumerGroupId, metadata: &GroupMetadata) 
 ///
 /// # Errors
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
-pub fn load(
+pub(crate) fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(ConsumerGroupId, GroupMetadata) -> Result<(), &'static str>,
 ) -> Result<(), Error> {

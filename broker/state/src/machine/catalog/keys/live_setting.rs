@@ -13,13 +13,13 @@ use crate::store::{self, Batch, Error, Family, Kv, corrupt};
 
 /// A value and its version.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LiveSetting {
+pub(crate) struct LiveSetting {
     pub version: u64,
     /// `None` removes the override, so each node uses its own configuration.
     pub value: Option<String>,
 }
 
-pub fn put(batch: &mut Batch, key: &str, setting: &LiveSetting) {
+pub(crate) fn put(batch: &mut Batch, key: &str, setting: &LiveSetting) {
     batch.put(Family::State, &key_bytes(key), &value_bytes(setting));
 }
 
@@ -27,7 +27,7 @@ pub fn put(batch: &mut Batch, key: &str, setting: &LiveSetting) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, mut visit: impl FnMut(String, LiveSetting)) -> Result<(), Error> {
+pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(String, LiveSetting)) -> Result<(), Error> {
     let range = ([store::prefix::LIVE_SETTING], [store::prefix::LIVE_SETTING + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("live setting", problem, key);

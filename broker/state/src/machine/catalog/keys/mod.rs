@@ -1,16 +1,16 @@
 //! Records in the store.
 
-pub mod group;
-pub mod group_metadata;
+pub(crate) mod group;
+pub(crate) mod group_metadata;
 pub(crate) mod lite;
-pub mod live_setting;
+pub(crate) mod live_setting;
 pub(crate) mod missed_deletion;
 pub(crate) mod options;
 pub(crate) mod queue_config;
-pub mod queue_head;
-pub mod quota;
-pub mod setting;
+pub(crate) mod queue_head;
+pub(crate) mod quota;
+pub(crate) mod setting;
 pub(crate) mod tombstone;
-pub mod topic;
-pub mod topic_metadata;
+pub(crate) mod topic;
+pub(crate) mod topic_metadata;
 pub(crate) mod wide_tickets;

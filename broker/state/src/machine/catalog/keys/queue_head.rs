@@ -23,7 +23,7 @@ pub struct QueueHead {
     pub digest: u64,
 }
 
-pub fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, head: &QueueHead) {
+pub(crate) fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, head: &QueueHead) {
     batch.put(Family::State, &key(topic, queue), &value(head));
 }
 
@@ -31,7 +31,7 @@ pub fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, head: &QueueHead) 
 ///
 /// # Errors
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
-pub fn load(
+pub(crate) fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(TopicId, QueueId, QueueHead) -> Result<(), &'static str>,
 ) -> Result<(), Error> {

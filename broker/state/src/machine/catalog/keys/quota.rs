@@ -14,11 +14,11 @@ use crate::machine::base::Encoding;
 use crate::machine::catalog::commands::quotas::{Quota, QuotaTarget};
 use crate::store::{self, Batch, Error, Family, Kv, corrupt};
 
-pub fn put(batch: &mut Batch, of: &QuotaTarget, quota: &Quota) {
+pub(crate) fn put(batch: &mut Batch, of: &QuotaTarget, quota: &Quota) {
     batch.put(Family::State, &key(of), &value(quota));
 }
 
-pub fn delete(batch: &mut Batch, of: &QuotaTarget) {
+pub(crate) fn delete(batch: &mut Batch, of: &QuotaTarget) {
     batch.delete(Family::State, &key(of));
 }
 
@@ -26,7 +26,7 @@ pub fn delete(batch: &mut Batch, of: &QuotaTarget) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, mut visit: impl FnMut(QuotaTarget, Quota)) -> Result<(), Error> {
+pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(QuotaTarget, Quota)) -> Result<(), Error> {
     let range = ([store::prefix::QUOTA], [store::prefix::QUOTA + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, bytes| {
         let invalid = |problem| corrupt("quota", problem, key);

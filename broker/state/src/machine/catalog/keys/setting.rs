@@ -13,11 +13,11 @@ use std::ops::ControlFlow;
 use crate::machine::catalog::commands::settings::{SettingKey, SettingKind};
 use crate::store::{self, Batch, Error, Family, Kv, corrupt};
 
-pub fn put(batch: &mut Batch, of: &SettingKey, version: u64) {
+pub(crate) fn put(batch: &mut Batch, of: &SettingKey, version: u64) {
     batch.put(Family::State, &key(of), &version.to_be_bytes());
 }
 
-pub fn delete(batch: &mut Batch, of: &SettingKey) {
+pub(crate) fn delete(batch: &mut Batch, of: &SettingKey) {
     batch.delete(Family::State, &key(of));
 }
 
@@ -25,7 +25,7 @@ pub fn delete(batch: &mut Batch, of: &SettingKey) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, mut visit: impl FnMut(SettingKey, u64)) -> Result<(), Error> {
+pub(crate) fn load(kv: &dyn Kv, mut visit: impl FnMut(SettingKey, u64)) -> Result<(), Error> {
     let range = ([store::prefix::SETTING], [store::prefix::SETTING + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("setting", problem, key);

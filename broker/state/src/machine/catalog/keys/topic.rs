@@ -15,7 +15,7 @@ use crate::machine::base::Encoding;
 use crate::machine::catalog::commands::topics::TopicConfig;
 use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
-pub fn put(batch: &mut Batch, id: TopicId, name: &Topic, config: &TopicConfig) {
+pub(crate) fn put(batch: &mut Batch, id: TopicId, name: &Topic, config: &TopicConfig) {
     batch.put(Family::State, &key(id), &value(name, config));
 }
 
@@ -23,7 +23,7 @@ pub fn put(batch: &mut Batch, id: TopicId, name: &Topic, config: &TopicConfig) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv) -> Result<Vec<(TopicId, Topic, TopicConfig)>, Error> {
+pub(crate) fn load(kv: &dyn Kv) -> Result<Vec<(TopicId, Topic, TopicConfig)>, Error> {
     let mut topics = Vec::new();
     let range = ([store::prefix::TOPIC], [store::prefix::TOPIC + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {

@@ -17,13 +17,13 @@ use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// Topic metadata that is not part of its settings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct TopicMetadata {
+pub(crate) struct TopicMetadata {
     pub born: u64,
     pub readable: u32,
     pub retention: Retention,
 }
 
-pub fn put(batch: &mut Batch, topic: TopicId, metadata: &TopicMetadata) {
+pub(crate) fn put(batch: &mut Batch, topic: TopicId, metadata: &TopicMetadata) {
     batch.put(Family::State, &key(topic), &value(metadata));
 }
 
@@ -31,7 +31,7 @@ pub fn put(batch: &mut Batch, topic: TopicId, metadata: &TopicMetadata) {
 ///
 /// # Errors
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
-pub fn load(
+pub(crate) fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(TopicId, TopicMetadata) -> Result<(), &'static str>,
 ) -> Result<(), Error> {

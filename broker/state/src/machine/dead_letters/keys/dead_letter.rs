@@ -18,7 +18,7 @@ use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// The original queue entry of a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Origin {
+pub(crate) struct Origin {
     pub topic: TopicId,
     pub queue: QueueId,
     pub offset: QueueOffset,
@@ -26,7 +26,7 @@ pub struct Origin {
     pub attempts: u32,
 }
 
-pub fn put(batch: &mut Batch, place: EntryKey, origin: &Origin) {
+pub(crate) fn put(batch: &mut Batch, place: EntryKey, origin: &Origin) {
     batch.put(Family::State, &key(place), &value(origin));
 }
 
@@ -34,7 +34,7 @@ pub fn put(batch: &mut Batch, place: EntryKey, origin: &Origin) {
 ///
 /// # Errors
 /// The store cannot be read, or the record is corrupt.
-pub fn get(kv: &dyn Kv, place: EntryKey) -> Result<Option<Origin>, Error> {
+pub(crate) fn get(kv: &dyn Kv, place: EntryKey) -> Result<Option<Origin>, Error> {
     let key = key(place);
     let Some(value) = kv.get(Family::State, &key)? else { return Ok(None) };
     let invalid = || corrupt("dead letter", "value has a wrong length", &key);
@@ -65,7 +65,7 @@ fn parse_value(value: &[u8]) -> Option<Origin> {
 }
 
 /// Deletes the origin records of these dead letters.
-pub fn delete(batch: &mut Batch, topic: TopicId, queue: QueueId, of: &Range<QueueOffset>) {
+pub(crate) fn delete(batch: &mut Batch, topic: TopicId, queue: QueueId, of: &Range<QueueOffset>) {
     let [from, below] = [of.start, of.end].map(|offset| key((topic, queue, offset)));
     batch.delete_range(Family::State, &from, &below);
 }

@@ -13,7 +13,7 @@ use proto::{QueueId, QueueOffset};
 
 use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
-pub fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, next: QueueOffset) {
+pub(crate) fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, next: QueueOffset) {
     batch.put(Family::State, &key(topic, queue), &next.0.to_be_bytes());
 }
 
@@ -21,7 +21,7 @@ pub fn put(batch: &mut Batch, topic: TopicId, queue: QueueId, next: QueueOffset)
 ///
 /// # Errors
 /// The store cannot be read, or holds a corrupt record.
-pub fn load(kv: &dyn Kv) -> Result<BTreeMap<(TopicId, QueueId), QueueOffset>, Error> {
+pub(crate) fn load(kv: &dyn Kv) -> Result<BTreeMap<(TopicId, QueueId), QueueOffset>, Error> {
     let range = ([store::prefix::REDRIVE], [store::prefix::REDRIVE + 1]);
     let mut all = BTreeMap::new();
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {

@@ -22,7 +22,7 @@ use proto::{QueueId, QueueOffset, Timestamp};
 use crate::store::{Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// Maximum entries per record: 4 KiB, half a block of the store.
-pub const RUN_MAX: usize = 128;
+pub(crate) const RUN_MAX: usize = 128;
 
 const ENTRY: usize = 28;
 const CHECKED_ENTRY: usize = ENTRY + 4;
@@ -32,7 +32,7 @@ const RECORD: &str = "consume queue";
 
 /// A consume queue entry: the location and metadata of one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// Position of the message in the log.
     pub position: LogOffset,
     pub len: u32,
@@ -50,7 +50,7 @@ pub(crate) type CheckedEntry = (Entry, Checksum);
 
 /// Entries with consecutive offsets, as they are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Run<'a> {
+pub(crate) struct Run<'a> {
     first: QueueOffset,
     bytes: &'a [u8],
     entry_bytes: usize,
@@ -58,7 +58,7 @@ pub struct Run<'a> {
 
 impl Run<'_> {
     /// The entries at `offset` and after.
-    pub fn entries_from(
+    pub(crate) fn entries_from(
         &self,
         offset: QueueOffset,
     ) -> impl Iterator<Item = (QueueOffset, Entry)> + '_ {
@@ -78,8 +78,9 @@ impl Run<'_> {
     }
 }
 
-/// Writes consecutive entries, starting at offset `first`.
-pub fn put<'a>(
+/// Like [`put_checked`], without checksums.
+#[cfg(test)]
+pub(crate) fn put<'a>(
     batch: &mut Batch,
     topic: TopicId,
     queue: QueueId,
@@ -90,7 +91,8 @@ pub fn put<'a>(
     put_checked(batch, topic, queue, first, &entries);
 }
 
-/// Like [`put`]. A run without any checksum has the layout that every release reads.
+/// Writes consecutive entries, starting at offset `first`. A run without any checksum has the
+/// shorter layout.
 pub(crate) fn put_checked(
     batch: &mut Batch,
     topic: TopicId,
@@ -119,7 +121,7 @@ pub(crate) fn put_checked(
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn scan(
+pub(crate) fn scan(
     kv: &dyn Kv,
     topic: TopicId,
     queue: QueueId,
@@ -152,7 +154,7 @@ pub(crate) fn delete_all(
 ///
 /// # Errors
 /// The store cannot be read, holds a corrupt record, or no run holds the offset.
-pub fn relocate(
+pub(crate) fn relocate(
     kv: &dyn Kv,
     batch: &mut Batch,
     (topic, queue): (TopicId, QueueId),
@@ -230,7 +232,7 @@ fn parse_entry(mut bytes: &[u8]) -> CheckedEntry {
 pub type EntryKey = (TopicId, QueueId, QueueOffset);
 
 /// Deletes the runs that end at one of these offsets.
-pub fn delete(batch: &mut Batch, topic: TopicId, queue: QueueId, ends: Range<QueueOffset>) {
+pub(crate) fn delete(batch: &mut Batch, topic: TopicId, queue: QueueId, ends: Range<QueueOffset>) {
     let [from, below] = [ends.start, ends.end].map(|offset| key(topic, queue, offset));
     batch.delete_range(Family::Queue, &from, &below);
 }

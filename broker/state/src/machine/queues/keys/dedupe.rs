@@ -18,7 +18,7 @@ const ENTRY_BYTES: usize = 32;
 
 /// A send's dedup id and the location of its message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DedupEntry {
+pub(crate) struct DedupEntry {
     pub id: u128,
     pub topic: TopicId,
     pub queue: QueueId,
@@ -26,7 +26,7 @@ pub struct DedupEntry {
 }
 
 /// Writes sends with one stamp, the first of which has the number `first`.
-pub fn put(batch: &mut Batch, first: u64, stamp: Timestamp, sends: &[DedupEntry]) {
+pub(crate) fn put(batch: &mut Batch, first: u64, stamp: Timestamp, sends: &[DedupEntry]) {
     batch.put(Family::Dedupe, &first.to_be_bytes(), &value(stamp, sends));
 }
 
@@ -35,7 +35,7 @@ pub fn put(batch: &mut Batch, first: u64, stamp: Timestamp, sends: &[DedupEntry]
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(
+pub(crate) fn load(
     kv: &dyn Kv,
     from: u64,
     mut visit: impl FnMut(u64, Timestamp, Vec<DedupEntry>),
@@ -68,7 +68,7 @@ pub(crate) fn get(kv: &dyn Kv, from: u64, number: u64) -> Result<(DedupEntry, Ti
 ///
 /// # Errors
 /// The store cannot be written.
-pub fn trim(kv: &dyn Kv, number: u64) -> Result<(), Error> {
+pub(crate) fn trim(kv: &dyn Kv, number: u64) -> Result<(), Error> {
     kv.trim(Family::Dedupe, &number.to_be_bytes())
 }
 

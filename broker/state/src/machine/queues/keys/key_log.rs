@@ -19,7 +19,7 @@ const ENTRY_BYTES: usize = 24;
 
 /// A key index entry: a key hash and its message's location. Sorts by topic, then hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KeyIndexEntry {
+pub(crate) struct KeyIndexEntry {
     pub topic: TopicId,
     pub hash: u64,
     pub queue: QueueId,
@@ -27,7 +27,7 @@ pub struct KeyIndexEntry {
 }
 
 /// Writes keys, the first of which has the number `first`.
-pub fn put(batch: &mut Batch, first: u64, keys: &[KeyIndexEntry]) {
+pub(crate) fn put(batch: &mut Batch, first: u64, keys: &[KeyIndexEntry]) {
     batch.put(Family::KeyLog, &first.to_be_bytes(), &value(keys));
 }
 
@@ -35,7 +35,7 @@ pub fn put(batch: &mut Batch, first: u64, keys: &[KeyIndexEntry]) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, from: u64) -> Result<Vec<KeyIndexEntry>, Error> {
+pub(crate) fn load(kv: &dyn Kv, from: u64) -> Result<Vec<KeyIndexEntry>, Error> {
     let mut keys = Vec::new();
     kv.scan(Family::KeyLog, &from.to_be_bytes(), &u64::MAX.to_be_bytes(), &mut |key, bytes| {
         let more = parse_value(bytes)
@@ -50,7 +50,7 @@ pub fn load(kv: &dyn Kv, from: u64) -> Result<Vec<KeyIndexEntry>, Error> {
 ///
 /// # Errors
 /// The store cannot be written.
-pub fn trim(kv: &dyn Kv, number: u64) -> Result<(), Error> {
+pub(crate) fn trim(kv: &dyn Kv, number: u64) -> Result<(), Error> {
     kv.trim(Family::KeyLog, &number.to_be_bytes())
 }
 

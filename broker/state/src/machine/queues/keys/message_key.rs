@@ -9,7 +9,7 @@
 //! block is rewritten or deleted when most of its messages have expired. A query reads the blocks
 //! that their summaries (`key_summary`) do not rule out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut};
@@ -19,7 +19,7 @@ use super::key_log::KeyIndexEntry;
 use crate::store::{Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// Keys in one record: 2.5 KiB.
-pub const CHUNK_MAX: usize = 128;
+pub(crate) const CHUNK_MAX: usize = 128;
 
 /// No topic has this id; it marks a block as a summary.
 pub(super) const SUMMARY_TOPIC: TopicId = TopicId(u32::MAX);
@@ -31,7 +31,7 @@ const RECORD: &str = "message key";
 ///
 /// # Panics
 /// `keys` are not sorted.
-pub fn put(batch: &mut Batch, block: u64, keys: &[KeyIndexEntry]) {
+pub(crate) fn put(batch: &mut Batch, block: u64, keys: &[KeyIndexEntry]) {
     assert!(keys.is_sorted(), "a block of keys is sorted");
     let chunks = keys.chunk_by(|a, b| a.topic == b.topic).flat_map(|t| t.chunks(CHUNK_MAX));
     for (number, chunk) in chunks.enumerate() {
@@ -48,20 +48,13 @@ pub fn put(batch: &mut Batch, block: u64, keys: &[KeyIndexEntry]) {
 }
 
 /// Deletes a block.
-pub fn delete(batch: &mut Batch, block: u64) {
+pub(crate) fn delete(batch: &mut Batch, block: u64) {
     let lowest = |block| key(block, TopicId(0), 0, 0);
     batch.delete_range(Family::Keys, &lowest(block), &lowest(block + 1));
 }
 
-/// The numbers of the stored blocks. Costs one lookup per block.
-///
-/// # Errors
-/// The store cannot be read or holds a corrupt record.
-pub fn blocks(kv: &dyn Kv) -> Result<BTreeSet<u64>, Error> {
-    Ok(blocks_and_summaries(kv)?.into_keys().collect())
-}
-
-/// The numbers of the stored blocks, each with whether it is a complete summary.
+/// The numbers of the stored blocks, each with whether it is a complete summary. Costs one lookup
+/// per block.
 pub(crate) fn blocks_and_summaries(kv: &dyn Kv) -> Result<BTreeMap<u64, bool>, Error> {
     let mut found = BTreeMap::new();
     let mut next = Some(0);
@@ -81,7 +74,8 @@ pub(crate) fn blocks_and_summaries(kv: &dyn Kv) -> Result<BTreeMap<u64, bool>, E
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, block: u64) -> Result<Vec<KeyIndexEntry>, Error> {
+#[cfg(test)]
+pub(crate) fn load(kv: &dyn Kv, block: u64) -> Result<Vec<KeyIndexEntry>, Error> {
     let mut keys = Vec::new();
     load_part(kv, block, None, usize::MAX, &mut keys)?;
     Ok(keys)
@@ -131,7 +125,7 @@ fn parse_key(key: &[u8]) -> Result<(u64, TopicId), Error> {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn find(
+pub(crate) fn find(
     kv: &dyn Kv,
     block: u64,
     topic: TopicId,
@@ -171,6 +165,8 @@ pub(crate) fn key(block: u64, topic: TopicId, highest: u64, chunk: u32) -> [u8; 
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -200,7 +196,8 @@ mod tests {
             kv.write(&batch).unwrap();
             prop_assert_eq!(load(&kv, 7).unwrap(), keys.clone());
             let expected = if keys.is_empty() { vec![] } else { vec![7, 9] };
-            prop_assert_eq!(blocks(&kv).unwrap(), BTreeSet::from_iter(expected));
+            let blocks = BTreeSet::from_iter(blocks_and_summaries(&kv).unwrap().into_keys());
+            prop_assert_eq!(blocks, BTreeSet::from_iter(expected));
 
             for topic in (0..4).map(TopicId) {
                 for hash in (0..5_u64).map(|h| h.wrapping_sub(1)) {

@@ -1,12 +1,12 @@
 //! Records in the store.
 
-pub mod consume_queue;
-pub mod dedupe;
+pub(crate) mod consume_queue;
+pub(crate) mod dedupe;
 pub(crate) mod history;
-pub mod key_log;
+pub(crate) mod key_log;
 pub(crate) mod key_summary;
 pub(crate) mod key_window;
-pub mod message_key;
-pub mod retained;
-pub mod retry;
+pub(crate) mod message_key;
+pub(crate) mod retained;
+pub(crate) mod retry;
 pub(crate) mod send_key;

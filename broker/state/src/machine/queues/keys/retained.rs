@@ -28,7 +28,7 @@ pub struct LiveRefs {
 
 /// Log-wide retention counters, stored alongside the rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct RetentionCounters {
+pub(crate) struct RetentionCounters {
     /// The segment size that the rows were computed for.
     pub segment: u64,
     /// The base of the segment in which the last command ended.
@@ -38,22 +38,22 @@ pub struct RetentionCounters {
 }
 
 /// Writes a row, or deletes it if it has no references.
-pub fn put(batch: &mut Batch, topic: TopicId, base: LogOffset, live: LiveRefs) {
+pub(crate) fn put(batch: &mut Batch, topic: TopicId, base: LogOffset, live: LiveRefs) {
     match live.references {
         0 => batch.delete(Family::State, &key(topic, base)),
         _ => batch.put(Family::State, &key(topic, base), &pair(live.references, live.bytes)),
     }
 }
 
-pub fn put_start(batch: &mut Batch, base: LogOffset, stamp: Timestamp) {
+pub(crate) fn put_start(batch: &mut Batch, base: LogOffset, stamp: Timestamp) {
     batch.put(Family::State, &start_key(base), &stamp.0.to_be_bytes());
 }
 
-pub fn delete_start(batch: &mut Batch, base: LogOffset) {
+pub(crate) fn delete_start(batch: &mut Batch, base: LogOffset) {
     batch.delete(Family::State, &start_key(base));
 }
 
-pub fn put_counters(batch: &mut Batch, mark: &RetentionCounters) {
+pub(crate) fn put_counters(batch: &mut Batch, mark: &RetentionCounters) {
     let mut value = [0; 24];
     value[..8].copy_from_slice(&mark.segment.to_be_bytes());
     value[8..16].copy_from_slice(&mark.end.0.to_be_bytes());
@@ -65,7 +65,7 @@ pub fn put_counters(batch: &mut Batch, mark: &RetentionCounters) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load_counters(kv: &dyn Kv) -> Result<Option<RetentionCounters>, Error> {
+pub(crate) fn load_counters(kv: &dyn Kv) -> Result<Option<RetentionCounters>, Error> {
     let key = [store::prefix::RETENTION_COUNTERS];
     let Some(value) = kv.get(Family::State, &key)? else { return Ok(None) };
     let value: [u8; 24] =
@@ -82,7 +82,10 @@ pub fn load_counters(kv: &dyn Kv) -> Result<Option<RetentionCounters>, Error> {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv, mut visit: impl FnMut(TopicId, LogOffset, LiveRefs)) -> Result<(), Error> {
+pub(crate) fn load(
+    kv: &dyn Kv,
+    mut visit: impl FnMut(TopicId, LogOffset, LiveRefs),
+) -> Result<(), Error> {
     let range = ([store::prefix::RETAINED], [store::prefix::RETAINED + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("retained", problem, key);
@@ -98,7 +101,10 @@ pub fn load(kv: &dyn Kv, mut visit: impl FnMut(TopicId, LogOffset, LiveRefs)) ->
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load_starts(kv: &dyn Kv, mut visit: impl FnMut(LogOffset, Timestamp)) -> Result<(), Error> {
+pub(crate) fn load_starts(
+    kv: &dyn Kv,
+    mut visit: impl FnMut(LogOffset, Timestamp),
+) -> Result<(), Error> {
     let range = ([store::prefix::SEGMENT_START], [store::prefix::SEGMENT_START + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("segment start", problem, key);

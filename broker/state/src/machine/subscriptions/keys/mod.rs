@@ -3,6 +3,6 @@
 pub(crate) mod handover;
 pub mod in_flight;
 pub(crate) mod offset_page;
-pub mod progress;
-pub mod reset;
+pub(crate) mod progress;
+pub(crate) mod reset;
 pub(crate) mod subscription;

@@ -15,9 +15,9 @@ use proto::{QueueId, QueueOffset};
 use crate::store::{self, Batch, ConsumerGroupId, Error, Family, Kv, TopicId, corrupt};
 
 /// Identifies a queue as consumed by one consumer group.
-pub type ProgressKey = (ConsumerGroupId, TopicId, QueueId);
+pub(crate) type ProgressKey = (ConsumerGroupId, TopicId, QueueId);
 
-pub fn put(batch: &mut Batch, place: ProgressKey, next: QueueOffset) {
+pub(crate) fn put(batch: &mut Batch, place: ProgressKey, next: QueueOffset) {
     batch.put(Family::State, &key(place), &next.0.to_be_bytes());
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn delete(batch: &mut Batch, place: ProgressKey) {
 ///
 /// # Errors
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
-pub fn load(
+pub(crate) fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(ProgressKey, QueueOffset) -> Result<(), &'static str>,
 ) -> Result<(), Error> {

@@ -25,7 +25,7 @@ pub struct Reset {
     pub pending: bool,
 }
 
-pub fn put(batch: &mut Batch, place: ProgressKey, reset: &Reset) {
+pub(crate) fn put(batch: &mut Batch, place: ProgressKey, reset: &Reset) {
     batch.put(Family::State, &key(place), &value(reset));
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn delete(batch: &mut Batch, place: ProgressKey) {
 ///
 /// # Errors
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
-pub fn load(
+pub(crate) fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(ProgressKey, Reset) -> Result<(), &'static str>,
 ) -> Result<(), Error> {

@@ -1,5 +1,5 @@
 //! Records in the store.
 
-pub mod recalled;
+pub(crate) mod recalled;
 pub mod timer;
-pub mod timer_counts;
+pub(crate) mod timer_counts;

@@ -17,11 +17,11 @@ use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 const RECORD: &str = "recalled timer";
 
-pub fn put(batch: &mut Batch, id: TimerId, topic: TopicId) {
+pub(crate) fn put(batch: &mut Batch, id: TimerId, topic: TopicId) {
     batch.put(Family::State, &id_bytes(store::prefix::RECALLED, id), &topic.0.to_be_bytes());
 }
 
-pub fn delete(batch: &mut Batch, id: TimerId) {
+pub(crate) fn delete(batch: &mut Batch, id: TimerId) {
     batch.delete(Family::State, &id_bytes(store::prefix::RECALLED, id));
 }
 
@@ -29,7 +29,7 @@ pub fn delete(batch: &mut Batch, id: TimerId) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, Error> {
+pub(crate) fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, Error> {
     let key = id_bytes(store::prefix::RECALLED, id);
     let read = |value: Vec<u8>| match value.try_into() {
         Ok(bytes) => Ok(TopicId(u32::from_be_bytes(bytes))),
@@ -42,7 +42,11 @@ pub fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<TopicId>, Error> {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn due_before(kv: &dyn Kv, time: Timestamp, limit: usize) -> Result<Vec<TimerId>, Error> {
+pub(crate) fn due_before(
+    kv: &dyn Kv,
+    time: Timestamp,
+    limit: usize,
+) -> Result<Vec<TimerId>, Error> {
     let mut found = Vec::new();
     let below = id_bytes(store::prefix::RECALLED, TimerId { due: time, number: 0 });
     kv.scan(Family::State, &[store::prefix::RECALLED], &below, &mut |key, _| {

@@ -40,11 +40,11 @@ const FIXED: usize = 36;
 const HAS_RETRY: u32 = 1 << 31;
 const RECORD: &str = "timer";
 
-pub fn put(batch: &mut Batch, id: TimerId, timer: &Timer) {
+pub(crate) fn put(batch: &mut Batch, id: TimerId, timer: &Timer) {
     batch.put(Family::State, &key(id), &value(timer));
 }
 
-pub fn delete(batch: &mut Batch, id: TimerId) {
+pub(crate) fn delete(batch: &mut Batch, id: TimerId) {
     batch.delete(Family::State, &key(id));
 }
 
@@ -64,7 +64,7 @@ pub fn get(kv: &dyn Kv, id: TimerId) -> Result<Option<Timer>, Error> {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn scan(
+pub(crate) fn scan(
     kv: &dyn Kv,
     from: TimerId,
     mut visit: impl FnMut(TimerId, Timer) -> ControlFlow<()>,

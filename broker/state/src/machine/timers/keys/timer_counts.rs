@@ -17,13 +17,13 @@ const COUNTERS: [u8; 1] = [store::prefix::TIMER_COUNTERS];
 
 /// Timer counters of the broker group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counters {
+pub(crate) struct Counters {
     /// The number that the next timer gets.
     pub next: u64,
     pub digest: u64,
 }
 
-pub fn put(batch: &mut Batch, counters: Counters) {
+pub(crate) fn put(batch: &mut Batch, counters: Counters) {
     let mut value = [0; 16];
     value[..8].copy_from_slice(&counters.next.to_be_bytes());
     value[8..].copy_from_slice(&counters.digest.to_be_bytes());
@@ -34,7 +34,7 @@ pub fn put(batch: &mut Batch, counters: Counters) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load(kv: &dyn Kv) -> Result<Counters, Error> {
+pub(crate) fn load(kv: &dyn Kv) -> Result<Counters, Error> {
     let Some(value) = kv.get(Family::State, &COUNTERS)? else {
         return Ok(Counters::default());
     };
@@ -48,7 +48,7 @@ pub fn load(kv: &dyn Kv) -> Result<Counters, Error> {
 }
 
 /// Writes how many timers of a topic are pending.
-pub fn put_pending(batch: &mut Batch, topic: TopicId, pending: u64) {
+pub(crate) fn put_pending(batch: &mut Batch, topic: TopicId, pending: u64) {
     match pending {
         0 => batch.delete(Family::State, &pending_key(topic)),
         more => batch.put(Family::State, &pending_key(topic), &more.to_be_bytes()),
@@ -59,7 +59,7 @@ pub fn put_pending(batch: &mut Batch, topic: TopicId, pending: u64) {
 ///
 /// # Errors
 /// The store cannot be read or holds a corrupt record.
-pub fn load_pending(kv: &dyn Kv, mut visit: impl FnMut(TopicId, u64)) -> Result<(), Error> {
+pub(crate) fn load_pending(kv: &dyn Kv, mut visit: impl FnMut(TopicId, u64)) -> Result<(), Error> {
     let range = ([store::prefix::TIMER_COUNT], [store::prefix::TIMER_COUNT + 1]);
     kv.scan(Family::State, &range.0, &range.1, &mut |key, value| {
         let invalid = |problem| corrupt("timer count", problem, key);

@@ -44,11 +44,11 @@ impl Half {
     }
 }
 
-pub fn put(batch: &mut Batch, transaction: u64, half: &Half) {
+pub(crate) fn put(batch: &mut Batch, transaction: u64, half: &Half) {
     batch.put(Family::State, &key(transaction), &value(half));
 }
 
-pub fn delete(batch: &mut Batch, transaction: u64) {
+pub(crate) fn delete(batch: &mut Batch, transaction: u64) {
     batch.delete(Family::State, &key(transaction));
 }
 
@@ -56,7 +56,7 @@ pub fn delete(batch: &mut Batch, transaction: u64) {
 ///
 /// # Errors
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
-pub fn load(
+pub(crate) fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(u64, Half) -> Result<(), &'static str>,
 ) -> Result<(), Error> {

@@ -1,4 +1,4 @@
 //! Records in the store.
 
-pub mod half;
-pub mod resolution;
+pub(crate) mod half;
+pub(crate) mod resolution;

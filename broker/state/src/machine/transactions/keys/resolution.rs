@@ -16,18 +16,18 @@ use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// The time and verdict with which a transaction ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Resolution {
+pub(crate) struct Resolution {
     /// In log time.
     pub at: Timestamp,
     pub topic: TopicId,
     pub verdict: Verdict,
 }
 
-pub fn put(batch: &mut Batch, transaction: u64, resolution: &Resolution) {
+pub(crate) fn put(batch: &mut Batch, transaction: u64, resolution: &Resolution) {
     batch.put(Family::State, &key(resolution.at, transaction), &value(resolution));
 }
 
-pub fn delete(batch: &mut Batch, at: Timestamp, transaction: u64) {
+pub(crate) fn delete(batch: &mut Batch, at: Timestamp, transaction: u64) {
     batch.delete(Family::State, &key(at, transaction));
 }
 
@@ -35,7 +35,7 @@ pub fn delete(batch: &mut Batch, at: Timestamp, transaction: u64) {
 ///
 /// # Errors
 /// The store cannot be read, holds a corrupt record, or `visit` failed.
-pub fn load(
+pub(crate) fn load(
     kv: &dyn Kv,
     mut visit: impl FnMut(u64, Resolution) -> Result<(), &'static str>,
 ) -> Result<(), Error> {
