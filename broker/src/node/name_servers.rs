@@ -6,13 +6,11 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
+use gateway_core::RemoteDirectory;
 use gateway_core::internal::set_name_servers;
 use gateway_core::transport::Transport;
-use gateway_core::{AdminFanout, RemoteDirectory};
-use proto::admin::{DescribeReplicasRequest, admin_server::Admin};
 use proto::registry::{SnapshotRequest, registry_client::RegistryClient};
-use proto::{BrokerName, limits::GRPC_BYTES};
-use proto::{ErrorChain, differences};
+use proto::{ErrorChain, limits::GRPC_BYTES};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tonic::{Code, Request, transport::Endpoint};
@@ -85,9 +83,7 @@ impl Reloader {
 
 pub(super) struct Checks {
     pub(super) transport: Transport,
-    pub(super) admin: AdminFanout<Arc<RemoteDirectory>>,
     pub(super) cluster: String,
-    pub(super) group: BrokerName,
 }
 
 impl fmt::Debug for Checks {
@@ -127,25 +123,6 @@ impl NameServerChecks for Checks {
                 })?;
             }
             Ok(())
-        })
-    }
-
-    fn check_replicas(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async move {
-            let request = DescribeReplicasRequest { broker_name: self.group.to_string() };
-            let response = self.admin.describe_replicas(Request::new(request)).await;
-            let groups = response.map(|response| response.into_inner().groups).unwrap_or_default();
-
-            let replicas = groups.iter().flat_map(|group| &group.replicas);
-            let older: Vec<u64> = replicas
-                .filter(|replica| replica.build.is_some() && !replica.has_live_name_servers)
-                .map(|replica| replica.node_id)
-                .collect();
-            if older.is_empty() {
-                return Ok(());
-            }
-            let nodes = differences::nodes(&older);
-            Err(format!("the release on {nodes} would ignore it; upgrade every replica first"))
         })
     }
 }

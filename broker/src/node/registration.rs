@@ -1,9 +1,8 @@
 //! Registers this node with every NameServer, every five seconds and immediately after a change.
 //!
 //! NameServers keep no state across restarts and do not talk to each other, so each gets all topics
-//! first, and then their changes. It gets all again after a failure, when it asks for them, and for
-//! every change if it is of an older release. An unreachable one blocks nothing: it has its own
-//! task, which retries.
+//! first, and then their changes. It gets all again after a failure, and when it asks for them. An
+//! unreachable one blocks nothing: it has its own task, which retries.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -123,7 +122,6 @@ impl Registration {
             registration: self.clone(),
             address: address.to_owned(),
             feed: RouteFeed::default(),
-            accepts_changes: false,
             attempted_version,
             refusal: None,
             unreachable: false,
@@ -219,7 +217,6 @@ impl Registration {
             broker_name: self.broker.name().to_string(),
             standbys: self.broker.replica.regions().view().standbys,
         };
-        // A NameServer of an earlier release lacks this call.
         if let Err(status) = StandbyRegistryClient::new(channel).report_standbys(request).await {
             debug!(%status, "failed to report the standbys");
         }
@@ -227,7 +224,7 @@ impl Registration {
 
     /// The report without its topics.
     pub(super) fn report(&self) -> RegisterRequest {
-        let status = self.broker.replica.group.status();
+        let status = self.broker.replica.status();
         let status = if Bug::B32.is_injected() && status.leader.is_some() {
             FIRST.get_or_init(|| status).clone()
         } else {
@@ -302,8 +299,6 @@ struct Reporter {
     address: String,
     /// At the topics that were last sent to it.
     feed: RouteFeed,
-    /// Whether its last response said that it takes changes in place of all topics.
-    accepts_changes: bool,
     /// The last position of `feed` that it accepted, refused or failed to respond to.
     attempted_version: watch::Sender<Option<u64>>,
     /// The last refusal, so that it is logged once and not every five seconds.
@@ -348,11 +343,8 @@ impl Reporter {
         let report = self.registration.report();
         let view = self.registration.broker.view();
         let base = self.feed.version;
-        let (mut update, mut has_topics) = self.feed.read(view);
-        if !has_topics && !self.accepts_changes && self.feed.version != base {
-            self.feed = RouteFeed::default();
-            (update, has_topics) = self.feed.read(view);
-        }
+        let (update, has_topics) = self.feed.read(view);
+
         let topics = update.to_wire();
         let topics_version = self.feed.version;
         let topics_base = (!has_topics).then_some(base);
@@ -378,7 +370,6 @@ impl Reporter {
             Ok(Ok(response)) => {
                 let expiry = response.metadata().get(header::CERTIFICATE_EXPIRY);
                 let expiry = expiry.and_then(|value| value.to_str().ok()?.parse().ok());
-                self.accepts_changes = response.metadata().contains_key(header::TOPIC_CHANGES);
                 let response = response.into_inner();
                 let states = &self.registration.broker.replica.metrics.name_servers;
                 states.responded(&self.address, response.refused.is_empty(), expiry);

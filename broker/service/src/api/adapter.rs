@@ -39,7 +39,6 @@ use crate::replica::incidents::{Cause, Incident};
 /// Serves the requests of gRPC and classic clients, from this node's gateway and from other nodes.
 #[derive(Debug, Clone)]
 pub struct BrokerAdapter {
-    #[doc(hidden)]
     pub broker: Arc<Broker>,
 }
 

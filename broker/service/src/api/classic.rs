@@ -106,7 +106,7 @@ async fn run(
     reader: Reader,
     deadline: Instant,
 ) -> Result<Response, Error> {
-    broker.replica.serves_classic().await?;
+    broker.replica.leading()?;
     let mut response = Response::default();
     let physical = |wire: Option<&classic::Queue>| broker.catalog.physical_queue(queue(wire)?);
     match request.operation.ok_or(Error::Unsupported("this operation of classic clients"))? {

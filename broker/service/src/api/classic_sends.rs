@@ -6,7 +6,6 @@ use proto::hop_rpc::{BatchResult, RoundResult, RoundSend, SendBatch};
 use proto::{ClientId, Queue, QueueId, classic};
 
 use super::status;
-use crate::machine::base::level;
 use crate::monitoring::{REMOTING, Rpc};
 use crate::operations::Broker;
 use crate::operations::send::{Destination, QueueSends, SendOutcome, StoredSend, Waiting};
@@ -74,7 +73,7 @@ pub(super) fn stores_at_once(broker: &Broker, named: &Queue) -> bool {
 }
 
 fn locate(broker: &Broker, named: &Queue) -> Option<(Destination, QueueIds)> {
-    if !broker.replica.is_leader() || broker.view().level() < level::CLASSIC {
+    if !broker.replica.is_leader() {
         return None;
     }
     let queue = broker.catalog.physical_queue(named.clone()).ok()?;

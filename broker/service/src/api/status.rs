@@ -123,6 +123,7 @@ fn code(error: &Error) -> Code {
         Error::Lite(LiteError::MixedLiteTopics) => Code::IllegalLiteTopic,
         Error::Lite(LiteError::Attribute(_))
         | Error::BadSetting { .. }
+        | Error::TooManyQueuesToScan
         | Error::LiveSetting { .. } => Code::BadRequest,
         Error::Overloaded(_) | Error::QuotaExceeded(_) => Code::TooManyRequests,
         Error::NotLeader { .. }

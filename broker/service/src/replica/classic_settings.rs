@@ -9,9 +9,9 @@ use crate::settings::{Config, EffectiveConfig};
 
 /// The default of RocketMQ's `timerMaxDelaySec`. That of `max_delay` is its gRPC proxy's.
 const TIMER_MAX: Duration = Duration::from_hours(3 * 24);
-/// The limit of a command with the smallest segments, and of releases before feature level 6.
+/// The limit of a command with the smallest segments.
 const COMMAND_BYTES_MIN: usize = 8 << 20;
-/// The largest body, its properties and [`RELOCATION_BYTES`]. The log of every release takes it.
+/// The largest body, its properties and [`RELOCATION_BYTES`].
 const COMMAND_BYTES_MAX: usize = limits::CLASSIC_BODY_BYTES + (512 << 10);
 /// The part of a segment that is left for headers.
 const SEGMENT_RESERVE: usize = 1 << 20;
@@ -29,9 +29,6 @@ pub(crate) struct ClassicSettings {
 }
 
 impl ClassicSettings {
-    /// [`Self::max_stored`] for a leader of a release before feature level 6.
-    pub(crate) const MAX_STORED_BEFORE_6: usize = COMMAND_BYTES_MIN - RELOCATION_BYTES;
-
     pub(crate) fn new(effective: &EffectiveConfig) -> Self {
         Self {
             delay_levels: effective.config.classic.delay_levels.clone(),

@@ -162,8 +162,7 @@ impl Replica {
                 continue;
             }
             let Some(known) = group.limits.get(key) else {
-                // Voters of 0.1.3 lack this one, and their broker group has no rollouts.
-                is_complete &= *limit == DeletionLimit::RolloutGrace;
+                is_complete = false;
                 continue;
             };
             *value = known.value;

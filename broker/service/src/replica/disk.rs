@@ -145,7 +145,6 @@ impl Disk {
     }
 
     /// This node's disk for the runtime table. It is `filling` within a tenth of its size of `high`.
-    #[doc(hidden)]
     pub fn status(&self) -> &'static str {
         let space = self.space();
         let later = Space { free: space.free.saturating_sub(space.total / 10), ..space };

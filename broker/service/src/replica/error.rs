@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use proto::admin::Pending;
-use proto::legacy::refusal::Cause;
+use proto::admin::{Pending, error::Cause};
 use proto::{
     BrokerName, InvalidFilter, InvalidMessage, InvalidName, InvalidRecallHandle,
     InvalidReceiptHandle, InvalidTransactionId, Topic,
@@ -69,7 +68,7 @@ pub enum Error {
     #[error("client id cannot be empty")]
     NoClientId,
     /// The topic does not exist.
-    #[error("{}{}", Cause::TopicNotFound(.0), .0.namespace_hint())]
+    #[error("topic {} does not exist{}", .0, .0.namespace_hint())]
     TopicNotFound(Topic),
     /// The topic does not permit sending.
     #[error("no writable queue: topic {0} does not permit sending")]
@@ -155,6 +154,9 @@ pub enum Error {
         /// A description of the problem.
         why: &'static str,
     },
+    /// A scan names no queue, and its topic has too many.
+    #[error("queue: is required for a topic with more than 4,096 queues or lite topics")]
+    TooManyQueuesToScan,
     /// An invalid change of a setting at run time.
     #[error("{why}")]
     LiveSetting {
@@ -210,10 +212,10 @@ pub enum Error {
     LogicalQueueElsewhere(proto::Queue),
     #[error("queue {} of topic {} is being added: send to another queue, or try again", .0.id, .0.topic)]
     QueueBeingAdded(proto::Queue),
-    #[error("{cause} {0}", cause = Cause::TieredStorage)]
+    #[error("tiered storage: {0}")]
     Tier(#[from] TierError),
     /// The read needs the block of this offloaded message; see `View::fetching`.
-    #[error("{} offset {} of queue {} is not fetched yet", Cause::TieredStorage, .0.2, .0.1)]
+    #[error("tiered storage: offset {} of queue {} is not fetched yet", .0.2, .0.1)]
     NotCached(EntryKey),
     #[error(transparent)]
     Placement(#[from] PlacementError),
@@ -338,6 +340,7 @@ impl Error {
             | Error::NoDedupKey { .. }
             | Error::KeyConflict { .. }
             | Error::BadSetting { .. }
+            | Error::TooManyQueuesToScan
             | Error::LiveSetting { .. } => ErrorOutcome::Rejected,
             Error::Overloaded(_)
             | Error::PlacedElsewhere(_)
@@ -351,6 +354,16 @@ impl Error {
             | Error::NotCached(_)
             | Error::Store { .. } => ErrorOutcome::NotDone,
             Error::Unknown | Error::Unreadable { .. } => ErrorOutcome::Unknown,
+        }
+    }
+
+    /// The cause that tools act on.
+    pub(crate) fn cause(&self) -> Cause {
+        match self {
+            Error::TopicNotFound(_) => Cause::TopicNotFound,
+            Error::TooManyQueuesToScan => Cause::TooManyQueuesToScan,
+            Error::Tier(_) | Error::NotCached(_) => Cause::TieredStorage,
+            _ => Cause::Unspecified,
         }
     }
 

@@ -10,9 +10,6 @@ use super::incidents::{Cause, Incident};
 use crate::monitoring::guards::Guard;
 use crate::settings::Config;
 
-/// The prefix of the guards' settings.
-pub(super) const SETTINGS_PREFIX: &str = "guards.";
-
 /// The values of the guards' settings.
 #[derive(Debug, Default)]
 pub(super) struct Switches([AtomicBool; Guard::ALL.len()]);

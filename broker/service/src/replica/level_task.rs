@@ -1,4 +1,4 @@
-//! Raises the group's feature level once all its members support a higher one.
+//! Raises the group's feature level above the floor, once all its members support a higher one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -4,15 +4,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::units::{format_size, parse_size};
 use tracing::{info, warn};
 
+use super::Replica;
 use super::deletion_limits::{Decision, LimitsInForce};
 use super::error::Error;
 use super::propose::{next_version, unexpected};
 use super::tunables::{Tunables, tunables};
-use super::{Replica, guards};
-use crate::machine::base::level;
 use crate::machine::{Command, Outcome, PutLiveSetting};
 use crate::settings::deletion::DeletionLimit;
 use crate::settings::{Entry, name_servers};
@@ -129,14 +127,7 @@ impl Replica {
         if key == name_servers::KEY {
             return self.put_name_servers(value, version, deadline).await;
         }
-        if key.starts_with(guards::SETTINGS_PREFIX) && self.view.level() < level::GUARD_SETTINGS {
-            let needed = level::GUARD_SETTINGS;
-            let why = format!("{key} needs feature level {needed}: upgrade every replica first");
-            return Err(Error::LiveSetting { why });
-        }
-        // Replicas of earlier releases read fewer spellings of a size.
-        let size = value.as_deref().filter(|_| key == "log.retention_bytes");
-        let value = size.and_then(|text| parse_size(text).ok()).map(format_size).or(value);
+
         let version = next_version(version, current);
         let put = PutLiveSetting { version, key: key.clone(), value: value.clone() };
         self.propose_live_setting(put, deadline).await?;

@@ -15,6 +15,7 @@ mod reads;
 mod regions;
 mod response_size;
 mod responses;
+mod serving_role;
 pub mod signals;
 pub(crate) mod task;
 pub(crate) mod trace_buffer;
@@ -48,8 +49,9 @@ use std::time::Duration;
 use gateway_core::capacity::Capacity;
 use parking_lot::RwLock;
 use proto::{BrokerName, Topic};
-use raft::{Group, Role};
+use raft::{Group, Role, Status};
 use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
 
 use crate::machine::Outcome;
 use crate::monitoring::Metrics;
@@ -84,9 +86,8 @@ pub struct Settings {
     pub name: BrokerName,
     /// This node's advertised address.
     pub advertised: String,
-    /// The node's full configuration, on which live settings are overlaid. The field keeps its
-    /// released name; the broker reads it through `Replica::effective_config`.
-    pub book: EffectiveConfig,
+    /// The node's full configuration, on which live settings are overlaid.
+    effective: EffectiveConfig,
     /// Disk usage thresholds.
     pub disk: DiskSettings,
     /// Maximum number of waiting long polls.
@@ -103,7 +104,6 @@ pub struct Settings {
 
 impl Settings {
     /// Derives the settings from a node's configuration and its `advertised` address.
-    #[doc(hidden)]
     pub fn of(effective: EffectiveConfig, advertised: String) -> Self {
         let config = &effective.config;
         Settings {
@@ -119,7 +119,7 @@ impl Settings {
             receive_bytes: config.limits.receive_bytes.bytes(),
             clients: config.limits.clients,
             fault: Fault::holding(config.hold().expect("validated")),
-            book: effective,
+            effective,
         }
     }
 }
@@ -148,7 +148,9 @@ pub struct Replica {
     cold_reads: Arc<Semaphore>,
     large_reads: Arc<Semaphore>,
     pub(crate) replica_reads: ReplicaReads,
-    pub role: watch::Receiver<Role>,
+    /// See [`serving_role`].
+    pub(crate) role: watch::Receiver<Role>,
+    _role_task: JoinSet<()>,
     turns: Box<[AtomicU32]>,
     pub(crate) classic_settings: ClassicSettings,
     tunables: RwLock<Arc<Tunables>>,
@@ -166,8 +168,10 @@ impl Replica {
         waiting: Arc<ReceiveWaiters>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let effective_config = &settings.book;
+        let effective_config = &settings.effective;
         let merged = effective_config.overridden(&view.live_settings());
+        let (role, role_task) = serving_role::watch(&group, &view, &settings.fault);
+
         let replica = Self {
             disk: Disk::new(settings.disk),
             name_servers: NameServers::new(effective_config),
@@ -179,7 +183,8 @@ impl Replica {
             cold_reads: Arc::new(Semaphore::new(READ_THREADS)),
             large_reads: Arc::new(Semaphore::new(READ_THREADS)),
             replica_reads: ReplicaReads::new(merged.config.read.mode),
-            role: group.role(),
+            role,
+            _role_task: role_task,
             readers: view.readers(),
             turns: (0..TURN_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             classic_settings: ClassicSettings::new(effective_config),
@@ -200,7 +205,7 @@ impl Replica {
 
     /// This node's configuration from its flags, files and environment, without the live settings.
     pub fn effective_config(&self) -> &EffectiveConfig {
-        &self.settings.book
+        &self.settings.effective
     }
 
     /// The group's name.
@@ -208,9 +213,18 @@ impl Replica {
         &self.settings.name
     }
 
-    /// Watches this node's role.
+    /// Watches the role in which this node serves. That of [`Self::group`] may say `Leader` earlier.
     pub fn role(&self) -> watch::Receiver<Role> {
         self.role.clone()
+    }
+
+    /// The status of consensus, with the role in which this node serves.
+    pub fn status(&self) -> Status {
+        let mut status = self.group.status();
+        if !self.is_leader() {
+            status.role = serving_role::held_back(status.role);
+        }
+        status
     }
 
     /// The disk usage monitor.

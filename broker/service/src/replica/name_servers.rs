@@ -28,9 +28,6 @@ type LiveSettings = BTreeMap<String, String>;
 pub trait NameServerChecks: Debug + Send + Sync {
     /// Fails unless a NameServer responds at each address.
     fn check_addresses(&self, addresses: Vec<String>) -> BoxFuture<'_, Result<(), String>>;
-
-    /// Fails if a replica is known to run a release that would ignore the override.
-    fn check_replicas(&self) -> BoxFuture<'_, Result<(), String>>;
 }
 
 #[derive(Debug)]
@@ -168,11 +165,7 @@ impl Replica {
                 .to_owned());
         }
 
-        self.name_servers.check(wanted).await?;
-        match self.name_servers.checks.get() {
-            Some(checks) => checks.check_replicas().await,
-            None => Ok(()),
-        }
+        self.name_servers.check(wanted).await
     }
 }
 

@@ -8,16 +8,12 @@ use proto::clock::wall_now;
 use raft::{Group, ReadTicket};
 
 use super::{Replica, error::Error};
-use crate::machine::base::level;
 use crate::machine::{Command, KeyedSend, Outcome, PlacedSend, level_of};
 use crate::settings::fault::Fault;
 
 /// Margin between a proposal's deadline and the caller's, for sending the response.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(50);
 
-/// A new group reaches its feature level within a second of its first election.
-const LEVEL_TIMEOUT: Duration = Duration::from_millis(1500);
-const LEVEL_POLL: Duration = Duration::from_millis(20);
 /// Maximum wait for a proposal, after which its outcome is unknown.
 pub(crate) const MAX_PROPOSAL_WAIT: Duration = Duration::from_secs(30);
 
@@ -51,29 +47,6 @@ impl Replica {
             return Err(Error::Level { needed, level });
         }
         propose_sends(&self.group, &self.settings.fault, parts, sends, deadline).await
-    }
-
-    /// `Ok` on a leader whose group has reached a feature level, or does so within
-    /// [`LEVEL_TIMEOUT`].
-    pub(crate) async fn await_level(&self, needed: u32) -> Result<(), Error> {
-        let until = Instant::now() + LEVEL_TIMEOUT;
-        loop {
-            self.leading()?;
-            let level = self.view.level();
-            if level >= needed {
-                return Ok(());
-            }
-            if Instant::now() >= until {
-                return Err(Error::Level { needed, level });
-            }
-            tokio::time::sleep(LEVEL_POLL).await;
-        }
-    }
-
-    /// `Ok` on a leader whose replicas all know classic messages: an older one would deliver a
-    /// compressed body as a plain one.
-    pub(crate) async fn serves_classic(&self) -> Result<(), Error> {
-        self.await_level(level::CLASSIC).await
     }
 
     pub(crate) async fn administer(

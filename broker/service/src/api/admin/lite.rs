@@ -5,12 +5,11 @@ use proto::admin::{
     LiteTopicInfo,
 };
 use proto::limits::LITE_TOPICS_LISTED;
-use proto::lite::{AllGroupAttributes, WILDCARD};
+use proto::lite::AllGroupAttributes;
 use proto::lite::{GroupAttributes, LiteTopic, TopicAttributes};
 use proto::{ClientId, ConsumerGroup, Topic};
 
 use super::local::deadline;
-use crate::machine::base::level;
 use crate::machine::{AttributeRecord, Attributes, LiteTopicStats};
 use crate::operations::Broker;
 use crate::replica::{Error, LiteError};
@@ -18,10 +17,6 @@ use crate::replica::{Error, LiteError};
 pub(super) async fn put_attributes(broker: &Broker, wire: admin::Attributes) -> Result<(), Error> {
     let name = &wire.name;
     let values = &wire.values;
-    // This RPC cannot store a wildcard. An access point uses it only below the level that has them.
-    if values.contains_key(WILDCARD) {
-        broker.replica.await_level(level::WILDCARD_GROUPS).await?;
-    }
     let attributes = match wire.kind() {
         LimitedKind::Topic => Attributes::Topic(
             name.parse()?,

@@ -62,7 +62,7 @@ pub(crate) fn to_wire_error(error: &Error) -> Result<WireError, Status> {
         ErrorOutcome::NotDone => WireFate::NotDone,
         ErrorOutcome::Unknown => WireFate::Unknown,
     };
-    Ok(WireError { fate: fate.into(), message: error.to_string(), ..Default::default() })
+    Ok(WireError { fate: fate.into(), message: error.to_string(), cause: error.cause().into() })
 }
 
 pub(crate) fn deadline() -> Instant {

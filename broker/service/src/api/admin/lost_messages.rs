@@ -64,23 +64,13 @@ impl StandbyService {
 pub(super) fn pages(
     broker: Arc<Broker>,
     lost: LostEntries,
-    accepts_gaps: bool,
 ) -> BoxStream<'static, Result<ReadLostMessagesResponse, Status>> {
     let (sender, responses) = mpsc::channel(BUFFERED_PAGES);
 
     tokio::task::spawn_blocking(move || {
-        let mut send = |page: Lost| {
-            let response = match page {
-                // An earlier mqadmin would ignore the gap, and report a complete export.
-                Lost::Gap(_, gap) if !accepts_gaps && !gap.is_deleted => {
-                    Err(Status::unavailable(gap.reason))
-                }
-                page => Ok(to_response(&broker, page)),
-            };
-            match sender.blocking_send(response) {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(_closed) => ControlFlow::Break(()),
-            }
+        let mut send = |page: Lost| match sender.blocking_send(Ok(to_response(&broker, page))) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_closed) => ControlFlow::Break(()),
         };
         if let Err(error) = broker.queries.read_lost(lost, &mut send) {
             drop(sender.blocking_send(Err(Status::unavailable(error.to_string()))));

@@ -22,7 +22,7 @@ use crate::replica::Error;
 use crate::settings::Entry;
 
 pub(super) fn stats(broker: &Broker) -> BrokerStatsResponse {
-    let status = broker.replica.group.status();
+    let status = broker.replica.status();
     let mut response = BrokerStatsResponse {
         broker_name: broker.name().to_string(),
         node_id: status.node_id.0,
@@ -89,6 +89,7 @@ pub(super) fn describe(broker: &Broker) -> DescribeReplicasResponse {
         build: Some(build),
         settings: settings.map(|(key, value)| (key.to_owned(), value)).collect(),
         reaches_tier: broker.view.tier.as_ref().is_some_and(|tier| tier.is_usable()),
+        // A leader of 0.1.5 changes `namesrv` only if every replica says so.
         has_live_name_servers: true,
         probes: broker.replica.metrics.address_probes.get(),
         ..Default::default()
@@ -135,7 +136,7 @@ pub(super) async fn make_snapshot(
 impl LocalAdmin {
     /// The broker group as this node sees it, with the client addresses of this listener.
     pub(super) fn status(&self, listener: usize) -> GroupStatus {
-        let status = self.broker.replica.group.status();
+        let status = self.broker.replica.status();
         let member = |member: &raft::Member| NodeStatus {
             node_id: member.node_id.0,
             raft_address: member.raft_addr.clone(),

@@ -43,7 +43,7 @@ pub(super) async fn skip(
         waiting: found.waiting,
         due: found.due,
         next: found.next.map(to_wire),
-        can_skip: broker.dead_letters.can_skip_retries(),
+        can_skip: true,
     };
 
     let mut response = SkipRetriesResponse::default();

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use gateway_core::internal::audit_broker_change;
 use gateway_core::run_blocking;
-use proto::standby::LEVEL;
 use proto::standby_rpc::standby_server::Standby;
 use proto::standby_rpc::{
     Export, GetStatusRequest, GetStatusResponse, PromoteRequest, PromoteResponse,
@@ -18,7 +17,7 @@ use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
 use super::lost_messages;
-use crate::machine::base::level::RaiseLevel;
+use crate::machine::base::level::{self, RaiseLevel};
 use crate::machine::{Command, EndHistory, ResumeHistory};
 use crate::operations::Broker;
 use crate::store::data_dir::DataDir;
@@ -63,7 +62,7 @@ impl StandbyService {
 /// The commands that begin the history of a promoted standby. It may have stopped short of the
 /// entry that raised the level.
 pub fn failover_commands() -> Vec<Vec<Bytes>> {
-    let raise = Command::RaiseLevel(RaiseLevel { level: LEVEL });
+    let raise = Command::RaiseLevel(RaiseLevel { level: level::STANDBYS });
     vec![raise.encode(), Command::EndHistory(EndHistory::default()).encode()]
 }
 
@@ -128,7 +127,7 @@ impl Standby for StandbyService {
             broker.name().as_str(),
         );
         let lost = broker.replica.regions().lost_entries().await?;
-        Ok(Response::new(lost_messages::pages(broker, lost, request.get_ref().accepts_gaps)))
+        Ok(Response::new(lost_messages::pages(broker, lost)))
     }
 
     async fn record_export(

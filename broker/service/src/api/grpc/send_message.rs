@@ -33,7 +33,7 @@ fn stored(broker: &Broker, sent: Vec<Sent>) -> SendMessageResponse {
         transaction_id: sent.transaction.map(|id| id.to_string()).unwrap_or_default(),
         recall_handle: sent
             .recall
-            .map(|handle| broker.timers.recall_text(&handle))
+            .map(|handle| proto::remoting::recall::encode(&handle))
             .unwrap_or_default(),
     };
     SendMessageResponse {

@@ -59,7 +59,6 @@ impl Broker {
         }
     }
 
-    #[doc(hidden)]
     pub fn remove_deleted_series(&self) {
         self.replica.metrics.remove_unknown(
             Instant::now(),

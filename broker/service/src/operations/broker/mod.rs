@@ -44,52 +44,32 @@ use crate::replica::{ReceiveWaiters, Replica, Settings, View};
 /// One replica of a broker group: the entry point for all operations.
 #[derive(Debug)]
 pub struct Broker {
-    #[doc(hidden)]
     pub replica: Arc<Replica>,
-    #[doc(hidden)]
     pub view: View,
-    #[doc(hidden)]
     pub catalog: Arc<CatalogOps>,
-    #[doc(hidden)]
     pub quotas: Arc<QuotaOps>,
-    #[doc(hidden)]
     pub users: Arc<UserOps>,
-    #[doc(hidden)]
     pub clients: Arc<ClientOps>,
-    #[doc(hidden)]
     pub handover: Arc<HandoverOps>,
     pub(crate) rollouts: Arc<RolloutOps>,
-    #[doc(hidden)]
     pub timers: Arc<TimerOps>,
-    #[doc(hidden)]
     pub transactions: Arc<TransactionOps>,
-    #[doc(hidden)]
     pub offsets: Arc<OffsetOps>,
-    #[doc(hidden)]
     pub pull: Arc<PullOps>,
-    #[doc(hidden)]
     pub delivery: Arc<DeliveryOps>,
-    #[doc(hidden)]
     pub dead_letters: Arc<DeadLetterOps>,
-    #[doc(hidden)]
     pub lite: Arc<LiteOps>,
-    #[doc(hidden)]
     pub send: Arc<SendOps>,
-    #[doc(hidden)]
     pub retention: Arc<RetentionOps>,
     pub(crate) queries: Arc<QueryOps>,
-    #[doc(hidden)]
     pub traces: Arc<TraceOps>,
-    #[doc(hidden)]
     pub traffic: Arc<TrafficOps>,
     /// Set if `tier.url` is.
-    #[doc(hidden)]
     pub tier: Option<Arc<TierOps>>,
 }
 
 impl Broker {
     /// Creates a broker from its dependencies.
-    #[doc(hidden)]
     pub fn assemble(
         settings: Settings,
         group: Group<Outcome>,
@@ -159,7 +139,6 @@ impl Broker {
             dense_segment: DenseSegment::default(),
             view: view.clone(),
             clients: clients.clone(),
-            compared_limits: Default::default(),
         });
         let queries = Arc::new(QueryOps {
             replica: replica.clone(),
@@ -215,7 +194,6 @@ impl Broker {
     }
 
     /// Wakes long polls so that they move to the new leader, and forgets the leader's state.
-    #[doc(hidden)]
     pub fn step_down(&self) {
         self.replica.waiting.wake_all();
         self.replica.readers.wake_all();

@@ -9,7 +9,7 @@ use proto::remoting::retrying_group;
 use proto::{Queue, QueueId, Timestamp, Topic};
 
 use super::Broker;
-use crate::machine::{Command, Rejection, RemoveDrainedTopic, RetireTopic, Undrained};
+use crate::machine::{Command, Rejection, RemoveDrainedTopic, Undrained};
 use crate::replica::Error;
 
 impl Broker {
@@ -33,12 +33,9 @@ impl Broker {
         if !pending.is_empty() {
             return Err(Error::NotDrained(pending));
         }
-        // Both commands check again, since a send or a new consumer group may come first.
-        let command = if self.view.level() >= queues::LEVEL || queues::is_internal(&topic) {
-            Command::RemoveDrainedTopic(RemoveDrainedTopic { topic: topic.clone() }).encode()
-        } else {
-            Command::RetireTopic(RetireTopic { topic: topic.clone() }).encode()
-        };
+        // The command checks again, since a send or a new consumer group may come first.
+        let command =
+            Command::RemoveDrainedTopic(RemoveDrainedTopic { topic: topic.clone() }).encode();
         let removal = async { self.replica.submit(command, deadline).await.map(drop) };
         self.offsets.deleting_topic(&topic, removal, deadline).await?;
         tracing::info!(%topic, "topic retired from this broker group");

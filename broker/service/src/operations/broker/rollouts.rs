@@ -122,7 +122,7 @@ async fn step(
 fn agreement(broker: &Broker, key: &SubscriptionKey) -> Option<Agreement> {
     let is_final = broker.rollouts.recorded(key).is_none();
 
-    // Classic retries are not filtered. Only a leader of release 0.1.4 sets them aside.
+    // Classic retries are not filtered. But data of release 0.1.4 may have some set aside.
     if key.topic == remoting::retry_topic(&key.group) {
         return Some(Agreement { filter: Filter::Tags(TagFilter::ALL), is_final });
     }

@@ -14,7 +14,7 @@ pub const MACHINE_ID: &str = "machineId";
 impl Broker {
     /// The runtime statistics, sorted by name.
     pub fn runtime(&self) -> Vec<(&'static str, String)> {
-        let status = self.replica.group.status();
+        let status = self.replica.status();
         let kept = self.view.retention_stats();
         let rates = self.replica.metrics.rates();
         let index = |index: Option<raft::LogIndex>| index.map_or(0, |index| index.0);

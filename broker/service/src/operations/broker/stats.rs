@@ -21,7 +21,6 @@ const MAX_HALF_MESSAGES: usize = 10_000;
 
 impl Broker {
     /// The group's statistics from this node's applied state; `None` unless it is the leader.
-    #[doc(hidden)]
     pub fn leader_stats(&self) -> Result<Option<(BrokerGroupStats, TypeStats)>, Error> {
         if self.replica.leading().is_err() {
             return Ok(None);

@@ -69,7 +69,7 @@ impl CatalogOps {
             placement: vec![(self.replica.name().clone(), queues)],
             version: AUTO_CREATED_VERSION,
         };
-        if self.put_as_released(topic, &config, true, deadline).await? {
+        if self.create_if_absent(topic, &config, deadline).await? {
             tracing::info!(%topic, queues, "topic created on use");
         }
         Ok(())

@@ -6,10 +6,9 @@ use bytes::Bytes;
 use proto::admin::{GroupOptions, ListGroupOptionsResponse, TopicOptions};
 use proto::classic::Push;
 use proto::classic::push::Content;
-use proto::{ConsumerGroup, Queue, QueueId, Topic, queues, remoting};
+use proto::{ConsumerGroup, Queue, QueueId, Topic, remoting};
 
 use super::CatalogOps;
-use crate::machine::base::level;
 use crate::machine::{Command, OPTIONS_BYTES, PutGroupOptions};
 use crate::replica::Error;
 use crate::settings::RequestMode;
@@ -27,12 +26,6 @@ impl CatalogOps {
             .unwrap_or_default();
         let new = old.clone().changed(changes);
 
-        // A leader of an earlier release would drop the option with its next change.
-        let level = self.view.level();
-        if new.trace() && level < level::TRACES {
-            return Err(Error::Level { needed: level::TRACES, level });
-        }
-
         (new != old).then(|| encode_options(&new)).transpose()
     }
 
@@ -41,10 +34,7 @@ impl CatalogOps {
         options: &GroupOptions,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let has_modes = !options.pop_topics.is_empty() || !options.pull_topics.is_empty();
-        self.replica
-            .await_level(if has_modes { level::REQUEST_MODES } else { queues::LEVEL })
-            .await?;
+        self.replica.leading()?;
         let put =
             PutGroupOptions { group: options.group.parse()?, options: encode_options(options)? };
         self.replica.propose(&Command::PutGroupOptions(put), deadline).await?;
@@ -76,11 +66,8 @@ impl CatalogOps {
         Ok(response)
     }
 
-    /// Earlier releases always pop, so the mode does not change with each leader of an upgrade.
     fn pops_by_default(&self) -> bool {
-        self.view.level() < level::REQUEST_MODES
-            || self.replica.effective_config().config.classic.default_request_mode
-                == RequestMode::Pop
+        self.replica.effective_config().config.classic.default_request_mode == RequestMode::Pop
     }
 
     /// See [`remoting::is_pop_mode`].

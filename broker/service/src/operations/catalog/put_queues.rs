@@ -32,44 +32,33 @@ impl CatalogOps {
         let plain = QueueCounts::plain(write, permission);
         if options.local_time_ms() > 0 {
             check_local_time(&topic, options.local_time_ms())?;
-            self.replica.await_level(TopicOptions::LOCAL_TIME_LEVEL).await?;
         }
         let options = self.changed_topic_options(&topic, options)?;
         let is_plain = options.is_none() && counts.is_none_or(|counts| counts == plain);
 
         let mut created = false;
         if is_plain && self.view.topic(&topic).is_none() {
-            created = self.put_as_released(&topic, &config, true, deadline).await?;
+            created = self.create_if_absent(&topic, &config, deadline).await?;
         }
-        let known = self.view.read(|state| {
-            state.topic(&topic).map(|known| (known.queue_config().counts, known.readable()))
-        });
         if !created && !create_only {
-            // `PutTopic` erases the drained queues beyond its count, so there must be none.
-            let erases_nothing = known.is_none_or(|(_, queues)| queues <= plain.read);
-            if is_plain && erases_nothing && self.view.level() < queues::LEVEL {
-                created = self.put_as_released(&topic, &config, false, deadline).await?;
-            } else {
-                self.replica.await_level(queues::LEVEL).await?;
-                let read = known.map_or(plain.read, |(before, _)| {
-                    queues::read_count_after(before.read, before.write, write)
-                });
-                let counts = counts.unwrap_or(QueueCounts { read, ..plain });
-                let put = PutQueues { topic: topic.clone(), config: config.clone(), counts };
-                let put = match options {
-                    Some(options) => {
-                        Command::PutTopicOptions(PutTopicOptions { queues: put, options })
-                    }
-                    None => Command::PutQueues(put),
-                };
-                created = is_new(&self.replica.submit(put.encode(), deadline).await?);
-            }
+            let before = self.view.read(|state| Some(state.topic(&topic)?.queue_config().counts));
+            let read = before.map_or(plain.read, |before| {
+                queues::read_count_after(before.read, before.write, write)
+            });
+            let counts = counts.unwrap_or(QueueCounts { read, ..plain });
+            let put = PutQueues { topic: topic.clone(), config: config.clone(), counts };
+            let put = match options {
+                Some(options) => Command::PutTopicOptions(PutTopicOptions { queues: put, options }),
+                None => Command::PutQueues(put),
+            };
+            created = is_new(&self.replica.submit(put.encode(), deadline).await?);
         }
+
         tracing::info!(%topic, version = config.version, created, "topic set");
         self.view.topic(&topic).ok_or(Error::TopicNotFound(topic))
     }
 
-    /// The released RPCs carry no placement of keys, without which the topic cannot deduplicate.
+    /// The RPCs for single parts carry no placement of keys, without which the topic cannot deduplicate.
     fn would_drop_deduplication(&self, topic: &Topic, config: &TopicConfig) -> bool {
         self.view.read(|state| {
             let history = state.catalog.placement_history(topic);
@@ -81,20 +70,19 @@ impl CatalogOps {
     }
 
     /// Returns whether the topic is new.
-    pub(super) async fn put_as_released(
+    pub(super) async fn create_if_absent(
         &self,
         topic: &Topic,
         config: &TopicConfig,
-        create_only: bool,
         deadline: Instant,
     ) -> Result<bool, Error> {
-        // Checked here too: beyond the limit, the command stops replicas of older releases.
+        // Checked here too, so that clients which ask again and again add nothing to the log.
         let check = || self.view.read(|state| state.check_queue_limit(topic, config.queues));
         if check().is_err() {
             self.replica.catch_up(deadline).await?;
             check()?;
         }
-        let put = PutTopic { topic: topic.clone(), config: config.clone(), create_only };
+        let put = PutTopic { topic: topic.clone(), config: config.clone(), create_only: true };
         Ok(is_new(&self.replica.propose(&Command::PutTopic(put), deadline).await?))
     }
 

@@ -8,7 +8,6 @@ use proto::Topic;
 use proto::admin::{OtherHosts, TopicKeys, TopicOptions};
 
 use super::{CatalogOps, topics::TopicSpec};
-use crate::machine::base::level;
 use crate::machine::{
     Command, PutGroupSpec, PutTopicSpec, PutWildcardGroup, QueueCounts, Route, RouteKeys,
     TopicConfig, writable_hosts,
@@ -67,17 +66,11 @@ impl CatalogOps {
 
         let mut keys = keys.clone();
         if let Some(settings) = &mut keys.deduplication {
-            // An earlier release does not know this setting. Its access points must not turn it off,
-            // and its replicas would store the topic without it.
+            // A request that leaves this setting out must not turn it off.
             let stored = self.view.read(|state| {
                 state.catalog.placement_history(topic)?.deduplication()?.refuses_conflicts
             });
             settings.refuses_conflicts = settings.refuses_conflicts.or(stored);
-
-            let level = self.view.level();
-            if settings.refuses_conflicts.is_some() && level < level::EXACT_KEYS {
-                return Err(Error::Level { needed: level::EXACT_KEYS, level });
-            }
         }
 
         Ok(RouteKeys { broker: self.replica.name().clone(), encoded: keys.encode_to_vec().into() })
@@ -93,17 +86,12 @@ impl CatalogOps {
             PutSpec::Group { put, wildcard } => {
                 let put = self.view.read(|state| state.check_group_spec(put))?;
                 let wildcard = wildcard.filter(|_| put.attributes.is_some());
-                let level = self.view.level();
-                if wildcard.is_some() && level < level::WILDCARD_GROUPS {
-                    return Err(Error::Level { needed: level::WILDCARD_GROUPS, level });
-                }
                 (!put.is_empty()).then_some(PutSpec::Group { put, wildcard })
             }
         })
     }
 
     pub async fn put_spec(&self, put: PutSpec, deadline: Instant) -> Result<(), Error> {
-        self.replica.await_level(level::SPECS).await?;
         match put {
             PutSpec::Topic(put) => {
                 let topic = put.topic.clone();

@@ -51,8 +51,7 @@ pub async fn run(
             Ok(()) = topics_changed => {}
             () = tokio::time::sleep(INTERVAL) => {}
         }
-        let is_active = ops.replica.leading().is_ok() && ops.view.level() >= queues::LEVEL;
-        if !is_active || directory.groups().len() < 2 {
+        if !ops.replica.is_leader() || directory.groups().len() < 2 {
             sent = HashSet::new();
             complete_at = None;
             continue;

@@ -16,7 +16,6 @@ use proto::{ConsumerGroup, Queue, QueueId, QueueOffset};
 
 use super::DeadLetterOps;
 use super::retry::{index_keys, source_topic};
-use crate::machine::base::level;
 use crate::machine::dead_letters::FailureCommand;
 use crate::machine::{
     Command, CommitOffset, Delivery, MoveRetries, MovedRetry, Outcome, Retry, SendBack,
@@ -37,9 +36,6 @@ impl DeadLetterOps {
 
     /// The consumer groups that receive messages, and have no member that reads their retry topic.
     pub(super) fn groups_without_retry_reader(&self) -> BTreeSet<ConsumerGroup> {
-        if self.view.level() < level::MOVED_RETRIES {
-            return BTreeSet::new();
-        }
         let mut receiving = self.clients.current_filters.subscriptions();
         for (_, client) in self
             .clients

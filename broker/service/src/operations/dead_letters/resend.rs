@@ -5,7 +5,6 @@ use std::time::Instant;
 use proto::{ConsumerGroup, Queue, QueueOffset, Topic, admin::DeadLetterInfo, queues};
 
 use super::DeadLetterOps;
-use crate::machine::base::level;
 use crate::machine::dead_letters::{FailureCommand, ResendMessage};
 use crate::machine::{Command, Outcome, ResendDeadLetters, dead_letter_topic};
 use crate::replica::error::store;
@@ -56,7 +55,7 @@ impl DeadLetterOps {
             let why = "holds retries or dead letters; use ResendDeadLetters for the latter";
             return Err(Error::BadSetting { field: "topic", why });
         }
-        self.replica.await_level(level::RESENT_MESSAGES).await?;
+        self.replica.leading()?;
         self.catalog.existing_topic(&topic, deadline).await?;
         self.replica.catch_up(deadline).await?;
         let is_reader = self.view.read(|state| {

@@ -7,7 +7,6 @@ use proto::remoting::{self, properties};
 use proto::{ConsumerGroup, Queue, QueueOffset, Topic, classic, clock::millis};
 
 use super::DeadLetterOps;
-use crate::machine::base::level::CLASSIC_SETTINGS;
 use crate::machine::base::trace::{Event, Kind, Subject};
 use crate::machine::dead_letters::FailureCommand;
 use crate::machine::{Retry, SendBack};
@@ -64,10 +63,7 @@ impl DeadLetterOps {
         let exhausted = times >= self.max_reconsume_times(&group, request.max_reconsume_times);
         let delay = self.replica.classic_settings.delay_levels.get(level).filter(|_| !exhausted);
         let delay_ms = delay.map(|(_, delay)| millis(delay));
-        // An older replica would deliver the level as part of the id.
-        if self.view.level() >= CLASSIC_SETTINGS {
-            origin_id = format!("{origin_id} {}", delay.map_or(0, |(level, _)| level));
-        }
+        origin_id = format!("{origin_id} {}", delay.map_or(0, |(level, _)| level));
 
         let dedupe = request.nonce[..].try_into().ok().map(u128::from_be_bytes);
         let retry =

@@ -13,7 +13,6 @@ use prost::Message as _;
 use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, Topic, classic, remoting};
 
 use super::{DeadLetterOps, retry::source_topic};
-use crate::machine::base::level::SKIPPED_RETRIES;
 use crate::machine::dead_letters::SkipRetries;
 use crate::machine::{Command, Outcome, PendingTimer, Recall, RecallOutcome, SendBack, TimerId};
 use crate::replica::Error;
@@ -56,10 +55,6 @@ pub(crate) struct RetryPage {
 }
 
 impl DeadLetterOps {
-    pub(crate) fn can_skip_retries(&self) -> bool {
-        self.view.level() >= SKIPPED_RETRIES
-    }
-
     /// Counts or skips retries for about [`PAGE_TIME`].
     pub(crate) async fn skip_retries(
         self: &Arc<Self>,
@@ -71,9 +66,6 @@ impl DeadLetterOps {
         self.replica.catch_up(deadline).await?;
         if self.view.topic(&remoting::retry_topic(&search.group)).is_none() {
             return Ok(RetryPage::default());
-        }
-        if !search.dry_run {
-            self.replica.await_level(SKIPPED_RETRIES).await?;
         }
 
         let until = Instant::now() + PAGE_TIME;

@@ -15,7 +15,7 @@ use proto::{BrokerName, Timestamp, Topic};
 use tracing::debug;
 
 use super::{CALL_TIMEOUT, HandoverOps, hosts_of, unreachable};
-use crate::machine::{Command, ExpireKeys, KeyRecord, Location, Rejection, SendKey};
+use crate::machine::{Command, ExpireKeys, KeyRecord, Rejection, SendKey};
 use crate::replica::Error;
 
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -195,6 +195,7 @@ fn request_for(
         let mut encoded = Vec::new();
         key.encode(&mut encoded);
         request.send_keys.push(encoded.into());
+        // A leader of 0.1.5 counts these, to know how many `send_keys` there are.
         request.keys.push(Bytes::copy_from_slice(&key.coarse_key.to_be_bytes()));
     }
     request
@@ -227,18 +228,10 @@ fn match_keys(
             continue;
         }
 
-        // This is only the latest record of its key. Release 0.1.3 never says whether it is repeated.
+        // No message repeats this record. It only shows when its key was last taken.
         let record = record.ok_or_else(malformed)?;
         for (key, slot) in keys.iter().zip(&mut results) {
-            // A timer may have been recalled, and its replacement may differ only in its time.
-            let is_same = match record.location {
-                Location::Timer(_) => record.has_content_of(key),
-                Location::Queue(..) | Location::Half(_) => record.has_body_of(key),
-            };
-
-            if record.digests.is_none() && key.coarse_key == record.key && is_same {
-                merge(slot, result.clone());
-            } else if key.key == record.key {
+            if key.key == record.key {
                 merge(slot, Ok(Elsewhere { earlier: None, last_taken: record.stamp }));
             }
         }

@@ -18,15 +18,15 @@ impl HandoverOps {
         request: &FindKeysRequest,
         deadline: Instant,
     ) -> Result<FindKeysResponse, Error> {
-        if request.keys.len() > MAX_KEYS {
-            return Err(Error::TooManyEntries { found: request.keys.len(), max: MAX_KEYS });
+        if request.send_keys.len() > MAX_KEYS {
+            return Err(Error::TooManyEntries { found: request.send_keys.len(), max: MAX_KEYS });
         }
         let topic: Topic = request.topic.parse()?;
         self.replica.catch_up(deadline).await?;
 
         let now = self.view.now();
         let mut response = FindKeysResponse::default();
-        for position in 0..request.keys.len() {
+        for position in 0..request.send_keys.len() {
             // One key at a time, so that applying goes on.
             response
                 .found
@@ -54,10 +54,7 @@ fn find(
     position: usize,
     now: Timestamp,
 ) -> Result<Option<FoundKey>, Error> {
-    let Some(encoded) = request.send_keys.get(position) else {
-        return find_coarse(state, topic, &request.keys[position], now);
-    };
-    let key = SendKey::decode(&mut encoded.clone()).ok_or(MALFORMED_KEY)?;
+    let key = SendKey::decode(&mut request.send_keys[position].clone()).ok_or(MALFORMED_KEY)?;
 
     let mut found = FoundKey::default();
     match state.find_repeat(topic, &key, request.is_import, now).map_err(|error| store(&error))? {
@@ -73,19 +70,6 @@ fn find(
 
     found.position = Some(u32::try_from(position).expect("a request is bounded"));
     Ok(Some(found))
-}
-
-/// Serves a leader of release 0.1.3, which cannot read digests.
-fn find_coarse(
-    state: &State,
-    topic: &Topic,
-    key: &[u8],
-    now: Timestamp,
-) -> Result<Option<FoundKey>, Error> {
-    let key = u128::from_be_bytes(key.try_into().map_err(|_| MALFORMED_KEY)?);
-    let record = state.find_key(topic, key, now).map_err(|error| store(&error))?;
-
-    Ok(record.map(|record| describe(state, topic, &KeyRecord { digests: None, ..record })))
 }
 
 fn describe(state: &State, topic: &Topic, record: &KeyRecord) -> FoundKey {

@@ -116,9 +116,6 @@ impl OffsetOps {
         topic: &Topic,
         deadline: Instant,
     ) -> Result<(), Error> {
-        if self.view.level() < queues::LEVEL {
-            return Ok(());
-        }
         // After every message that is stored already, also one of this millisecond.
         let since = self.view.now().max(Timestamp(self.view.log_time().0 + 1));
         let subscribe = Subscribe { group: group.clone(), topic: topic.clone(), since };

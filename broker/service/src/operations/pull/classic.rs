@@ -16,7 +16,6 @@ use super::request::{OpenPull, Pulled, Step};
 use super::rollout::Puller;
 use super::scan::InvalidPullOffset;
 use super::source::Source;
-use crate::machine::base::level;
 use crate::operations::messages::Pull;
 use crate::replica::{Error, RESPONSE_BYTES};
 
@@ -72,7 +71,6 @@ impl PullOps {
         request: &ClassicPull,
         subscription: &dyn Fn() -> Option<FilterExpression>,
     ) -> Option<ClassicPullState> {
-        (self.view.level() >= level::CLASSIC).then_some(())?;
         self.replica.replica_reads.note_use();
         let source = self.classic_source();
         let is_future =
@@ -422,7 +420,6 @@ impl PullOps {
         let topic = &pull.queue.topic;
 
         if registry.has_conflict(group.as_str(), topic.as_str())
-            && self.view.level() >= level::ROLLOUTS
             && let Some(own) = registry.subscription_of(group, topic, pull.client.as_ref())
         {
             return Some(own);

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use gateway_core::{remoting::gunzip, run_blocking};
 use proto::admin::MessageCursor;
-use proto::legacy::refusal::Cause;
 use proto::v2::{self, Encoding};
 use proto::{Filter, QueueId, QueueOffset, TagFilter, Timestamp, Topic};
 use tokio::{sync::Semaphore, time::timeout_at};
@@ -204,9 +203,7 @@ impl QueryOps {
                 None => topic.queues_from(QueueId(0)).filter(exists).take(MAX_QUEUES + 1).collect(),
             }
         });
-        (queues.len() <= MAX_QUEUES)
-            .then_some(queues)
-            .ok_or(Error::BadSetting { field: "queue", why: Cause::QUEUE_IS_REQUIRED })
+        (queues.len() <= MAX_QUEUES).then_some(queues).ok_or(Error::TooManyQueuesToScan)
     }
 
     fn range_to_browse(

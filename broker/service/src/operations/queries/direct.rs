@@ -23,7 +23,7 @@ impl QueryOps {
             return Ok(Some(response));
         }
 
-        // An older access point does not name the message.
+        // Of all requests, only this one has a counterpart for gRPC consumers.
         let request = relay.request.filter(|request| request.code == CONSUME_MESSAGE_DIRECTLY);
         let fields = request.unwrap_or_default().fields;
         let ticket = fields.get("msgId").and_then(|id| Ticket::bits_in(id));

@@ -1,11 +1,10 @@
 //! The leader's task that makes the limits that delete a decision of the broker group.
 //!
 //! It asks the voters for the values that they were started with (`settings/deletion.rs`), counts
-//! them (`ballot.rs`), and puts the result in force (`replica/deletion_limits.rs`). From feature
-//! level 10 on it also records the result, so that the next leader knows which values are shorter,
-//! even after a restore or in the other region.
+//! them (`ballot.rs`), and puts the result in force (`replica/deletion_limits.rs`). It also records
+//! the result, so that the next leader knows which values are shorter, even after a restore or in
+//! the other region.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -21,7 +20,6 @@ use super::RetentionOps;
 use super::ballot::{Ballot, Poll};
 use super::expire::PROPOSAL_TIMEOUT;
 use crate::machine::Command;
-use crate::machine::base::level;
 use crate::machine::catalog::agreed_limits::AgreedLimits;
 use crate::replica::{Error, Replica};
 use crate::settings::deletion::{DeletionLimit, LimitValues};
@@ -61,7 +59,7 @@ pub async fn run(ops: Arc<RetentionOps>) {
         if failed_polls.is_multiple_of(POLLS_PER_WARNING) {
             warn!(
                 "no majority of the voters reports its retention limits, so nothing expires or is \
-                 evicted; start or upgrade the other replicas"
+                 evicted; start the other replicas"
             );
         }
         sleep(RETRY_INTERVAL).await;
@@ -117,33 +115,9 @@ async fn values_of(ops: &RetentionOps, voter: NodeId) -> LimitValues {
     let Some(reported) = ops.replica.regions().limits_of(voter).await else {
         return LimitValues::new();
     };
-    if reported.is_empty() {
-        let compared = ops.compared_limits.lock();
-        return compared.get(&voter).cloned().unwrap_or_default();
-    }
 
     let value = |limit: &DeletionLimit| Some((*limit, *reported.get(limit.key())?));
     DeletionLimit::ALL.iter().filter_map(value).collect()
-}
-
-impl RetentionOps {
-    /// Keeps the limits from a comparison of the replicas, the only place where 0.1.3 reports them.
-    /// The settings that were `live` meanwhile are left out, since they hide a replica's own value.
-    pub fn note_compared_limits(
-        &self,
-        replicas: &[proto::admin::ReplicaInfo],
-        live: &BTreeMap<String, String>,
-    ) {
-        let mut compared = BTreeMap::new();
-        for replica in replicas {
-            let own = DeletionLimit::ALL.iter().filter(|limit| !live.contains_key(limit.key()));
-            let values = own.filter_map(|limit| {
-                Some((*limit, limit.parse(replica.settings.get(limit.key())?)?))
-            });
-            compared.insert(NodeId(replica.node_id), values.collect());
-        }
-        *self.compared_limits.lock() = compared;
-    }
 }
 
 async fn record(replica: &Replica, agreed: &AgreedLimits) -> Result<(), Error> {
@@ -151,7 +125,6 @@ async fn record(replica: &Replica, agreed: &AgreedLimits) -> Result<(), Error> {
         return Ok(());
     }
 
-    replica.await_level(level::AGREED_LIMITS).await?;
     let command = Command::PutAgreedLimits(agreed.clone());
     replica.administer(&command, Instant::now() + PROPOSAL_TIMEOUT).await
 }

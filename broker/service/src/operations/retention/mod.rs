@@ -16,16 +16,11 @@ pub(crate) mod relocate;
 pub(crate) mod rules;
 pub mod task;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-
-use parking_lot::Mutex;
-use raft::NodeId;
 
 use crate::operations::clients::ClientOps;
 use crate::operations::messages::MessageOps;
 use crate::replica::{Replica, View};
-use crate::settings::deletion::LimitValues;
 
 #[derive(Debug)]
 pub struct RetentionOps {
@@ -34,6 +29,4 @@ pub struct RetentionOps {
     pub(super) dense_segment: relocate::DenseSegment,
     pub(super) view: View,
     pub(super) clients: Arc<ClientOps>,
-    /// See [`Self::note_compared_limits`].
-    pub(super) compared_limits: Mutex<BTreeMap<NodeId, LimitValues>>,
 }

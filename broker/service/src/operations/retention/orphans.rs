@@ -54,9 +54,6 @@ impl Orphans {
 
 /// The orphans that no connected client uses.
 async fn find(ops: &RetentionOps, topics: &[TopicLimits]) -> Vec<Topic> {
-    if ops.view.level() < queues::LEVEL {
-        return Vec::new();
-    }
     let mut found = Vec::new();
     for TopicLimits { topic, .. } in topics {
         tokio::task::consume_budget().await;

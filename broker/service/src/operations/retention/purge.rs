@@ -7,7 +7,6 @@ use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::RetentionOps;
 use super::expire::{MAX_CONCURRENT, MAX_MESSAGES_PER_COMMAND, expire};
-use crate::machine::base::level;
 use crate::machine::{Command, RecordPurge};
 use crate::replica::Error;
 
@@ -86,9 +85,7 @@ impl RetentionOps {
         deadline: Instant,
     ) -> Result<(), Error> {
         let now = self.view.now();
-        if self.view.level() < level::EXACT_KEYS
-            || !self.view.read(|state| state.has_keys(topic, now))
-        {
+        if !self.view.read(|state| state.has_keys(topic, now)) {
             return Ok(());
         }
 

@@ -11,9 +11,8 @@ use tokio::time::timeout_at;
 
 use super::RolloutOps;
 use super::roster::{Observation, Present, Roster, covers};
-use crate::machine::base::level;
 use crate::machine::rollouts::{
-    FilterList, FilterStatus, PutFilters, PutRollout, RecordedFilter, RolloutFilters,
+    FilterList, FilterStatus, PutRollout, RecordedFilter, RolloutFilters,
 };
 use crate::machine::{Command, Rejection, State};
 use crate::monitoring::guards::Guard;
@@ -203,9 +202,7 @@ impl RolloutOps {
 
         let has_locks = self.view.read(|state| {
             let is_fifo = state.group(group).is_some_and(|config| config.fifo);
-            state.level() >= level::ORDERED_ROLLOUTS
-                && !is_fifo
-                && state.is_ordered_group(group, topic)
+            !is_fifo && state.is_ordered_group(group, topic)
         });
         let has_locked = !filters.is_empty() && (recorded.has_locked || has_locks);
         RolloutFilters { filters, has_locked }
@@ -231,7 +228,6 @@ impl RolloutOps {
             present,
             is_paused,
             is_ordered,
-            marks_departures: self.view.level() >= level::ORDERED_ROLLOUTS,
             full_grace: self.replica.limits().duration(DeletionLimit::RolloutGrace),
             now: Instant::now(),
         }
@@ -262,9 +258,7 @@ fn log_change(key: &SubscriptionKey, before: &RolloutFilters, after: &RolloutFil
 }
 
 fn may_have_rollout(state: &State, key: &SubscriptionKey) -> bool {
-    state.level() >= level::ROLLOUTS
-        && state.topic(&key.topic).is_some()
-        && state.bound_topic(&key.group) != Some(&key.topic)
+    state.topic(&key.topic).is_some() && state.bound_topic(&key.group) != Some(&key.topic)
 }
 
 /// Whether some member may wait at the messages of another, instead of setting them aside.
@@ -276,17 +270,12 @@ fn status_in(recorded: &RolloutFilters, filter: &Filter) -> Option<FilterStatus>
     recorded.status_of(filter).or_else(|| recorded.status_of(&recordable(filter.clone())))
 }
 
-/// A plain list needs only the command of feature level 10.
 fn command(key: &SubscriptionKey, recorded: &RolloutFilters) -> Command {
     let SubscriptionKey { group, topic } = key.clone();
     let filters = recorded.filters.iter().map(|known| (expression(&known.filter), known.status));
     let list = FilterList { filters: filters.collect(), has_locked: recorded.has_locked };
 
-    if list.is_plain() {
-        Command::PutFilters(PutFilters { group, topic, filters: list.expressions() })
-    } else {
-        Command::PutRollout(PutRollout { group, topic, list })
-    }
+    Command::PutRollout(PutRollout { group, topic, list })
 }
 
 /// A filter near the limits may exceed them when it is printed. It is then recorded as `*`.

@@ -34,8 +34,6 @@ pub(super) struct Observation {
     /// The whole consumer group is down, so nothing shows which version will come back.
     pub(super) is_paused: bool,
     pub(super) is_ordered: bool,
-    /// Whether the feature level has [`FilterStatus::Departed`].
-    pub(super) marks_departures: bool,
     pub(super) full_grace: Duration,
     pub(super) now: Instant,
 }
@@ -147,11 +145,7 @@ impl Roster {
 
         let has_departed = tracked.presence == Presence::Left
             && tracked.absent_since.is_some_and(|since| since + DEPARTURE_TIME <= observation.now);
-        if has_departed && observation.marks_departures {
-            FilterStatus::Departed
-        } else {
-            known.status
-        }
+        if has_departed { FilterStatus::Departed } else { known.status }
     }
 
     fn find(&self, filter: &Filter) -> Option<&Tracked> {

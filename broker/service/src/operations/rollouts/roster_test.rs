@@ -49,7 +49,6 @@ impl Rollout {
             is_paused: present.is_empty(),
             present,
             is_ordered: self.is_ordered,
-            marks_departures: true,
             full_grace: FULL_GRACE,
             now: self.now,
         };

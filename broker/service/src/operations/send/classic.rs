@@ -16,10 +16,9 @@ use super::destination::Destination;
 use super::response::SendDetails;
 use super::submission::{Incoming, Kind, Source, Submission};
 use super::target::priority_queue;
-use crate::machine::base::level;
 use crate::machine::{Append, NewMessage, TopicConfig, dead_letter_topic};
 use crate::operations::messages::{id_of, key_index, split_classic_part};
-use crate::replica::{ClassicSettings, Error};
+use crate::replica::Error;
 
 impl SendOps {
     pub(super) fn decode_classic<'a>(
@@ -126,15 +125,11 @@ impl SendOps {
         Ok(messages)
     }
 
-    /// Refuses a message that some leader of the group could not relocate.
+    /// Refuses a message that could not be relocated.
     pub(super) fn check_stored_size(&self, bytes: usize) -> Result<(), Error> {
         let max = self.replica.classic_settings.max_stored;
-        let needed = level::CLASSIC_SETTINGS;
         if bytes > max {
             return Err(Error::TooLarge { bytes, max });
-        }
-        if bytes > ClassicSettings::MAX_STORED_BEFORE_6 && self.view.level() < needed {
-            return Err(Error::Level { needed, level: self.view.level() });
         }
         Ok(())
     }

@@ -1,8 +1,6 @@
 //! Honours or refuses the properties of a classic message that ask something of the broker.
 //!
-//! This runs on the leader, whose clock and settings count. What the access point derived from the
-//! properties serves only an older leader.
-
+//! This runs on the leader, whose clock and settings count.
 use std::time::Duration;
 
 use proto::classic::Message;

@@ -4,11 +4,9 @@ use proto::{QueueId, Topic};
 
 use super::submission::{Incoming, Kind, Source, Submission};
 use super::target::Target;
-use crate::machine::base::level;
 use crate::machine::{
-    Append, AppendDeadLetter, AppendDelayed, AppendHalf, AppendManyKeys, Command, DedupKey,
-    DelayedMessage, KeyMode, KeyedSend, LiteCommand, NewMessage, PlacedSend, SendBack, SendKey,
-    Sends,
+    Append, AppendDeadLetter, AppendDelayed, AppendHalf, AppendManyKeys, Command, DelayedMessage,
+    KeyMode, KeyedSend, LiteCommand, NewMessage, PlacedSend, SendBack, Sends,
 };
 use crate::operations::handover::EarlierKey;
 use crate::operations::messages::key_index;
@@ -66,14 +64,14 @@ impl Draft<'_> {
 
     /// The messages that the command holds.
     pub(super) fn proposed(&self) -> impl Iterator<Item = &Incoming> {
-        self.messages.iter().filter(|incoming| stored_elsewhere(self.target, incoming).is_none())
+        self.messages.iter().filter(|incoming| stored_elsewhere(incoming).is_none())
     }
 
     /// Returns `None` if other broker groups have all messages. The command takes their index keys.
     pub(super) fn take_command(&mut self) -> Option<Command> {
         let mut messages = Vec::with_capacity(self.messages.len());
         for incoming in &mut self.messages {
-            if stored_elsewhere(self.target, incoming).is_none() {
+            if stored_elsewhere(incoming).is_none() {
                 let key_hashes = std::mem::take(&mut incoming.message.key_hashes);
                 messages.push(NewMessage { key_hashes, ..incoming.message.clone() });
             }
@@ -83,9 +81,8 @@ impl Draft<'_> {
     }
 
     fn command(&self, topic: Topic, mut messages: Vec<NewMessage>) -> Command {
-        let has_many_keys = matches!(self.kind(), Kind::Queued(_))
-            && self.target.level >= level::MANY_KEYS
-            && key_index::has_many(&messages);
+        let has_many_keys =
+            matches!(self.kind(), Kind::Queued(_)) && key_index::has_many(&messages);
         if !has_many_keys {
             for message in &mut messages {
                 key_index::shorten(&mut message.key_hashes);
@@ -131,20 +128,19 @@ impl Draft<'_> {
     fn with_placement(&self, send: Sends) -> Command {
         let target = self.target;
         let topic_version = target.config.version;
-        let deduplicates = target.deduplication().is_some();
-        let keys =
-            self.proposed().filter_map(|incoming| Some(incoming.dedup.as_ref()?.key.clone()));
 
-        if deduplicates && target.has_exact_keys() {
+        if target.deduplication().is_some() {
+            let keys =
+                self.proposed().filter_map(|incoming| Some(incoming.dedup.as_ref()?.key.clone()));
             let keyed =
                 KeyedSend { topic_version, mode: self.key_mode(), keys: keys.collect(), send };
             return Command::KeyedSend(keyed.into());
         }
 
-        let is_ordered = self.source == Source::Grpc { is_ordered: true };
-        if deduplicates || (is_ordered && target.level >= level::PLACED_SENDS) {
-            let keys = keys.map(coarse_key).collect();
-            return Command::PlacedSend(PlacedSend { topic_version, keys, send }.into());
+        if self.source == (Source::Grpc { is_ordered: true }) {
+            return Command::PlacedSend(
+                PlacedSend { topic_version, keys: Vec::new(), send }.into(),
+            );
         }
 
         send.into()
@@ -165,16 +161,9 @@ impl Draft<'_> {
 
 /// The message of another broker group that makes it needless to propose this one. A half message is
 /// proposed anyway, because its producer needs a transaction to end.
-pub(super) fn stored_elsewhere<'a>(
-    target: &Target,
-    incoming: &'a Incoming,
-) -> Option<&'a EarlierKey> {
-    let needs_transaction = matches!(incoming.kind, Kind::Half { .. }) && target.has_exact_keys();
+pub(super) fn stored_elsewhere(incoming: &Incoming) -> Option<&EarlierKey> {
+    let needs_transaction = matches!(incoming.kind, Kind::Half { .. });
     incoming.dedup.as_ref()?.earlier.as_ref().filter(|_| !needs_transaction)
-}
-
-fn coarse_key(key: SendKey) -> DedupKey {
-    DedupKey { key: key.coarse_key, body_checksum: key.body_checksum, message_id: key.message_id }
 }
 
 fn only(messages: Vec<NewMessage>) -> NewMessage {

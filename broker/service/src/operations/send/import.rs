@@ -69,7 +69,7 @@ impl SendOps {
         if messages.len() > import::MESSAGES {
             return Err(Error::TooManyEntries { found: messages.len(), max: import::MESSAGES });
         }
-        self.replica.serves_classic().await?;
+        self.replica.leading()?;
         self.catalog.existing_topic(topic, deadline).await?;
         let target = self.target(topic)?;
 

@@ -8,9 +8,8 @@ use proto::admin::Deduplication;
 use super::SendOps;
 use super::submission::{Dedup, Kind, Source, Submission};
 use super::target::{Target, own_queue};
-use crate::machine::base::level;
 use crate::machine::base::limits::DEDUPE_WINDOW;
-use crate::machine::{KeyLookup, KeyRecord, Rejection, SendKey};
+use crate::machine::{KeyLookup, KeyRecord, SendKey};
 use crate::operations::handover::{EarlierKey, Elsewhere, PlacedKey};
 use crate::replica::{Error, PlacementError, error::store};
 
@@ -196,28 +195,5 @@ impl SendOps {
 
         let message_id = String::from_utf8_lossy(&key.message_id).into_owned();
         Error::KeyConflict { topic: target.topic.clone(), message_id }
-    }
-
-    /// At feature level 9 the state machine mistakes some new messages for repeats. They cannot be
-    /// stored until the upgrade is complete, so they are refused.
-    pub(super) fn confirm_repeat(
-        &self,
-        target: &Target,
-        source: Source,
-        key: &SendKey,
-    ) -> Result<(), Error> {
-        if target.has_exact_keys() {
-            return Ok(());
-        }
-
-        let is_import = source == Source::Import;
-        let lookup = self
-            .view
-            .read(|state| state.find_repeat(&target.topic, key, is_import, state.log_time()));
-        match lookup.map_err(|error| store(&error))? {
-            KeyLookup::Repeat(_) => Ok(()),
-            KeyLookup::InTransaction(_) => Err(Rejection::KeyInTransaction.into()),
-            KeyLookup::New => Err(Error::Level { needed: level::EXACT_KEYS, level: target.level }),
-        }
     }
 }

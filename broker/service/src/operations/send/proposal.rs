@@ -82,7 +82,7 @@ impl SendOps {
     ) -> Result<Receipt, Error> {
         let key = || &incoming.dedup.as_ref().expect("a repeat has a key").key;
 
-        if let Some(earlier) = stored_elsewhere(draft.target, incoming) {
+        if let Some(earlier) = stored_elsewhere(incoming) {
             let repeat = Repeat {
                 first_message_id: String::from_utf8_lossy(&earlier.record.message_id).into_owned(),
                 is_conflict: earlier.record.conflicts_with(key(), draft.target.level),
@@ -97,7 +97,6 @@ impl SendOps {
             return Ok(Receipt { location, repeat: None });
         };
 
-        self.confirm_repeat(draft.target, draft.source, key())?;
         let first_message_id = String::from_utf8_lossy(&first_message_id).into_owned();
         let repeat = Repeat { first_message_id, is_conflict, elsewhere: None };
         Ok(Receipt { location, repeat: Some(repeat.into()) })

@@ -17,10 +17,8 @@ impl SendOps {
     ) -> Option<u128> {
         let id = by_body(client, &target.topic, message.system_properties.as_ref()?, message);
 
-        // Up to feature level 9 this was the whole id, and a retry may follow the upgrade.
-        if !target.has_exact_keys()
-            || matches!(self.view.read(|state| state.knows_send(id)), Ok(true))
-        {
+        // Data of feature level 9 or lower has this as the whole id, and a retry may follow the upgrade.
+        if matches!(self.view.read(|state| state.knows_send(id)), Ok(true)) {
             return Some(id);
         }
 

@@ -9,7 +9,6 @@ use proto::{QueueId, Topic};
 
 use super::SendOps;
 use crate::machine::TopicConfig;
-use crate::machine::base::level;
 use crate::replica::{Error, PlacementError};
 
 /// A topic as one request sees it, read from one state.
@@ -47,10 +46,6 @@ impl Target {
 
     pub(super) fn deduplication(&self) -> Option<&Deduplication> {
         self.history.as_ref()?.deduplication()
-    }
-
-    pub(super) fn has_exact_keys(&self) -> bool {
-        self.level >= level::EXACT_KEYS
     }
 
     pub(super) fn refuses_conflicts(&self) -> bool {

@@ -9,7 +9,6 @@ use proto::admin::{DamagedObject, VerifyTierRequest, VerifyTierResponse};
 
 use super::{PROPOSAL_TIMEOUT, TierOps};
 use crate::machine::Command;
-use crate::machine::base::level;
 use crate::machine::tier::keys::TierHeader;
 use crate::machine::tier::{AdoptObjects, Object, ObjectId, SkipBlocks, SkippedBlocks};
 use crate::replica::{Error, error::store};
@@ -121,8 +120,7 @@ impl TierOps {
             .record
             .ranges()
             .all(|(queue, range)| blocks.cover(queue.0, range.start.0..range.end.0));
-        // Replicas of earlier releases know only `SkipObject`.
-        let skip = if is_whole || self.view.level() < level::TIER_RECOVERY {
+        let skip = if is_whole {
             Command::SkipObject(name.id)
         } else {
             Command::SkipBlocks(SkipBlocks { id: name.id, blocks })

@@ -13,7 +13,6 @@ use tokio::time::sleep;
 use super::delete::Deleted;
 use super::{CONCURRENT_TOPICS, TierOps, status};
 use crate::machine::Command;
-use crate::machine::base::level;
 use crate::machine::tier::OpenTier;
 use crate::monitoring::tier::{Activity, TierTotals};
 use crate::replica::{Error, Task};
@@ -93,7 +92,7 @@ fn pause(ops: &TierOps, has_more: bool) -> Duration {
 
 /// Renews the directory's `OWNER`, and records the directory and the URL if they are new.
 async fn open(ops: &TierOps) -> Result<Duration, Error> {
-    ops.replica.await_level(level::TIERED_STORAGE).await?;
+    ops.replica.leading()?;
     ops.tier.check_as_leader().await?;
     let directory = ops.view.read(|state| state.tier.header.directory).unwrap_or_else(rand::random);
     ops.tier.write_owner(directory, ops.view.now()).await?;

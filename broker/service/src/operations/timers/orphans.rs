@@ -10,7 +10,6 @@ use proto::Timestamp;
 use tracing::debug;
 
 use super::TimerOps;
-use crate::machine::base::level;
 use crate::machine::timers::DropTimers;
 use crate::machine::{Command, TimerId};
 use crate::replica::Error;
@@ -32,9 +31,7 @@ pub async fn run(ops: Arc<TimerOps>) {
             if topics.changed().await.is_err() {
                 return;
             }
-        } else if ops.view.level() >= level::DROPPED_TIMERS
-            && let Err(error) = sweep(&ops, orphans).await
-        {
+        } else if let Err(error) = sweep(&ops, orphans).await {
             debug!(error = %ErrorChain(&error), "failed to drop the timers of deleted topics; will retry");
         }
         tokio::time::sleep(SWEEP_PAUSE).await;

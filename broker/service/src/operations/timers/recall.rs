@@ -7,7 +7,6 @@ use proto::v2::MessageType;
 use proto::{RecallHandle, Topic};
 
 use super::TimerOps;
-use crate::machine::base::level;
 use crate::machine::base::trace::{Event, Kind, Subject};
 use crate::machine::{Command, Outcome, Recall, RecallOutcome, TimerId};
 use crate::replica::{Error, unexpected};
@@ -29,15 +28,6 @@ impl TimerOps {
                 Err(proto::InvalidMessage::Type { found: MessageType::Delay }.into())
             }
             result => result,
-        }
-    }
-
-    /// The text of a handle for a client. Classic clients parse it, so it has their form.
-    pub(crate) fn recall_text(&self, handle: &RecallHandle) -> String {
-        if self.view.level() >= level::COMMON_RECALL_HANDLES {
-            recall::encode(handle)
-        } else {
-            handle.to_string()
         }
     }
 

@@ -13,8 +13,6 @@ use crate::replica::ErrorOutcome;
 
 /// Short, since a transfer of leadership waits for it.
 const RECORD_TIMEOUT: Duration = Duration::from_millis(500);
-/// The feature level of [`RecordTraffic`].
-const LEVEL: u32 = 6;
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// The counts that have left the rates and are not in the state.
@@ -29,7 +27,7 @@ pub(crate) struct Recorder {
 struct Pending {
     /// The first may be in flight.
     commands: VecDeque<RecordTraffic>,
-    /// Counts from while the group had a lower feature level, or no other replica to lead it.
+    /// Counts from while the group had no other replica to lead it.
     local: History,
 }
 
@@ -147,8 +145,7 @@ impl TrafficOps {
             }
         }
         let deadline = Instant::now() + RECORD_TIMEOUT;
-        let is_replicated =
-            self.view.level() >= LEVEL && self.replica.group.status().members.len() > 1;
+        let is_replicated = self.replica.group.status().members.len() > 1;
         loop {
             let Some(command) = self.recorder.pending().commands.front().cloned() else { break };
             if is_replicated {

@@ -21,21 +21,15 @@ const GROUP_CHANGES_CAPACITY: usize = 256;
 #[derive(Debug)]
 pub struct Signals {
     waiting: Arc<ReceiveWaiters>,
-    #[doc(hidden)]
     pub readers: Arc<PullWaiters>,
     pub(crate) subscribers: Subscribers,
-    #[doc(hidden)]
     pub topics: watch::Sender<u64>,
-    #[doc(hidden)]
     pub groups: broadcast::Sender<ConsumerGroup>,
     pub(crate) live_settings: watch::Sender<u64>,
-    #[doc(hidden)]
     pub users: watch::Sender<u64>,
     pub(crate) on_users: OnceLock<UsersHook>,
     pub(crate) checks: Alarm,
-    #[doc(hidden)]
     pub timers: Alarm,
-    #[doc(hidden)]
     pub traces: TraceBuffer,
 }
 
@@ -65,7 +59,6 @@ impl Signals {
     }
 
     /// Dispatches the effects of an apply.
-    #[doc(hidden)]
     pub fn dispatch(&self, effects: &[Effect]) {
         let mut users_changed = false;
         for effect in effects {

@@ -15,7 +15,6 @@ fn records(state: &State) -> Vec<Arc<Record>> {
 
 impl View {
     /// Every record, deleted users included.
-    #[doc(hidden)]
     pub fn users(&self) -> Vec<Arc<Record>> {
         records(&self.state.read())
     }

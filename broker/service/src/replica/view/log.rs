@@ -21,7 +21,6 @@ pub struct View {
     pub(crate) signals: Arc<Signals>,
     clock: Arc<LogClock>,
     /// Set if `tier.url` is.
-    #[doc(hidden)]
     pub tier: Option<Arc<Tier>>,
 }
 
@@ -39,7 +38,6 @@ impl View {
 
     /// Runs a query. It blocks applying, so it must be short. It must not read this view again,
     /// not even [`Self::now`]: that deadlocks if an apply waits in between.
-    #[doc(hidden)]
     pub fn read<T>(&self, query: impl FnOnce(&State) -> T) -> T {
         query(&self.state.read())
     }
@@ -93,7 +91,6 @@ impl View {
     }
 
     /// Starts a flush if changes have waited too long for one.
-    #[doc(hidden)]
     pub fn flush_if_old(&self) -> Result<(), store::Error> {
         self.state.flush_if_old(self.clock().wall())
     }

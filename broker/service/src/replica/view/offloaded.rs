@@ -89,7 +89,6 @@ impl View {
     }
 
     /// Whether objects are recorded that this replica's settings do not reach.
-    #[doc(hidden)]
     pub fn lacks_objects(&self) -> bool {
         match &self.tier {
             Some(tier) => tier.denies_objects() && !tier.is_recorded_url(),
@@ -98,7 +97,6 @@ impl View {
     }
 
     /// Why this replica could not use the store as the leader; empty if it could.
-    #[doc(hidden)]
     pub fn tier_problem(&self) -> String {
         let Some(tier) = &self.tier else {
             let problem = self.lacks_objects().then(|| TierError::not_configured().to_string());

@@ -53,13 +53,11 @@ impl View {
     }
 
     /// In the order of creation.
-    #[doc(hidden)]
     pub fn topic_names(&self) -> Vec<Topic> {
         self.list_topics(|topic| [topic.name().clone()])
     }
 
     /// In the order of creation, with the deleted ones whose offsets are left.
-    #[doc(hidden)]
     pub fn group_names(&self) -> Vec<ConsumerGroup> {
         self.list(|state| state.catalog.groups.by_id(), |_, _, group| [group.name.clone()])
     }

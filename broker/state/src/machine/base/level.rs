@@ -6,6 +6,9 @@
 //! no command of a higher level before. The level never falls: a release that does not support it
 //! refuses to start.
 //!
+//! A leader serves only at [`FLOOR`] or above, so code that proposes checks no level up to it. The
+//! lower levels matter to the state machine, which replays old logs and follows a leader of 0.1.5.
+//!
 //! The first new command after a release raises [`LEVEL`] by one.
 
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -18,69 +21,43 @@ use super::codec::{DecodeError, Encoding, Input};
 /// commands of each level.
 pub const LEVEL: u32 = proto::build_info::FEATURE_LEVEL;
 
-/// From this level on, messages share in-flight records, and each consumer group has its own budget.
-pub const SHARED_RECORDS: u32 = 2;
+/// The level of the oldest release that may be a peer. A leader raises its group to it before it
+/// serves, without waiting for the members' reports.
+pub const FLOOR: u32 = 11;
 
-/// From this level on, classic clients are served.
-pub const CLASSIC: u32 = 4;
+const _: () = assert!(FLOOR <= LEVEL);
+
+/// From this level on, messages share in-flight records, and each consumer group has its own budget.
+pub(crate) const SHARED_RECORDS: u32 = 2;
 
 /// From this level on, a classic message may need a command of over 8 MiB, and a retry records its
-/// delay level.
-pub const CLASSIC_SETTINGS: u32 = 6;
-
 /// From this level on, consume queue entries have the checksum of their message.
 pub(crate) const MESSAGE_CHECKSUMS: u32 = 6;
 
 /// From this level on, a summary of the key index is written in steps, so the store may hold a part.
 pub(crate) const PARTIAL_SUMMARIES: u32 = 6;
 
-/// From this level on, only `ConfirmDeliveries` renews a delivery for the first time.
-pub const CONFIRMED_DELIVERIES: u32 = 7;
-
-/// From this level on, classic retries move to the consumers of gRPC.
-pub const MOVED_RETRIES: u32 = 7;
-
-/// From this level on, an append indexes any number of keys.
-pub const MANY_KEYS: u32 = 7;
-
-/// From this level on, every replica reads both forms of a recall handle.
-pub const COMMON_RECALL_HANDLES: u32 = 7;
-
-/// From this level on, every leader knows the request modes of consumer groups.
-pub const REQUEST_MODES: u32 = 7;
-
 /// From this level on, a restored broker group reuses no id.
 pub const HISTORIES: u32 = 7;
 
-/// From this level on, messages can move to tiered storage.
-pub const TIERED_STORAGE: u32 = 8;
-
 /// From this level on, every replica reads tickets that hold the whole topic id.
 pub(crate) const WIDE_TICKETS: u32 = 9;
+
+/// From this level on, a broker group can have a standby region.
+pub const STANDBYS: u32 = 9;
 
 /// From this level on, a skip names its blocks, and topics can be rebuilt from tiered objects.
 pub const TIER_RECOVERY: u32 = 9;
 
 /// From this level on, a specification is stored with one command, and a deletion leaves a tombstone.
-pub const SPECS: u32 = proto::spec::LEVEL;
-
-/// From this level on, members with different filters skip no message for each other.
-pub const ROLLOUTS: u32 = 10;
-
-/// From this level on, any stored message can be resent to one consumer group.
-pub const RESENT_MESSAGES: u32 = 9;
+pub const SPECS: u32 = 9;
 
 /// Resent messages do not count against their topic's size limit.
 pub(crate) const UNCOUNTED_COPIES: u32 = 10;
 
-/// The timers of a deleted topic are dropped before they are due.
-pub const DROPPED_TIMERS: u32 = 10;
-
 /// From this level on, keys are handed over at a change of placement, and a topic can deduplicate.
-pub const PLACED_SENDS: u32 = proto::placement::LEVEL;
-
-/// From this level on, the limits that delete messages are recorded.
-pub const AGREED_LIMITS: u32 = 10;
+#[cfg(test)]
+pub(crate) const PLACED_SENDS: u32 = 9;
 
 /// From this level on, the forks of queues and the admissions of their readers are recorded.
 pub(crate) const FORKS: u32 = 10;
@@ -89,31 +66,20 @@ pub(crate) const FORKS: u32 = 10;
 pub(crate) const SEND_TOTAL: u32 = 10;
 
 /// From this level on, a repeat is told by its content, and a half message takes its key at its commit.
-pub const EXACT_KEYS: u32 = proto::placement::EXACT_KEYS_LEVEL;
-
-/// From this level on, a consumer group can read every lite topic of its parent.
-pub const WILDCARD_GROUPS: u32 = 10;
+pub(crate) const EXACT_KEYS: u32 = 10;
 
 /// From this level on, a topic can be traced.
-pub const TRACES: u32 = proto::trace::LEVEL;
+pub(crate) const TRACES: u32 = 10;
 
 /// From this level on, lifted quotas and missed deletions are recorded, so that others catch up.
-pub const CATCH_UP: u32 = proto::spec::CATCH_UP_LEVEL;
-
-/// From this level on, a rollout records its order, and a pop sets messages aside without a delivery.
-pub const ORDERED_ROLLOUTS: u32 = 11;
+pub const CATCH_UP: u32 = 10;
 
 /// From this level on, the readers of a deleted topic are recorded.
-pub const FORMER_READERS: u32 = 11;
-
-/// From this level on, single entries of a retry topic can be skipped.
-pub const SKIPPED_RETRIES: u32 = 11;
+#[cfg(test)]
+pub(crate) const FORMER_READERS: u32 = 11;
 
 /// From this level on, a known key with other content is a conflict, and not only with another body.
-pub const CONTENT_CONFLICTS: u32 = 11;
-
-/// From this level on, every replica knows the settings that turn the guards off.
-pub const GUARD_SETTINGS: u32 = 11;
+pub(crate) const CONTENT_CONFLICTS: u32 = 11;
 
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

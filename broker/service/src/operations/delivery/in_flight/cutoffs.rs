@@ -35,10 +35,6 @@ impl ConfirmationCutoffs {
     pub(crate) fn both(&self, client: &ClientId) -> (Timestamp, Timestamp) {
         (self.all, self.clients.get(client).copied().unwrap_or_default())
     }
-
-    pub(crate) fn trusted_since(&self, client: &ClientId) -> Timestamp {
-        self.both(client).1.max(self.all)
-    }
 }
 
 /// Deliveries of the current millisecond are unconfirmed too.
@@ -57,13 +53,13 @@ mod tests {
     #[test]
     fn a_client_is_doubted_by_its_own_losses_and_by_everybodys() {
         let mut confirmation_cutoffs = ConfirmationCutoffs::default();
-        assert_eq!(confirmation_cutoffs.trusted_since(&client("a")), Timestamp(0));
+        assert_eq!(confirmation_cutoffs.both(&client("a")), (Timestamp(0), Timestamp(0)));
         confirmation_cutoffs.of([client("a")], Timestamp(10));
-        assert_eq!(confirmation_cutoffs.trusted_since(&client("a")), Timestamp(1_010));
-        assert_eq!(confirmation_cutoffs.trusted_since(&client("b")), Timestamp(0));
+        assert_eq!(confirmation_cutoffs.both(&client("a")), (Timestamp(0), Timestamp(1_010)));
+        assert_eq!(confirmation_cutoffs.both(&client("b")), (Timestamp(0), Timestamp(0)));
         confirmation_cutoffs.of_all(Timestamp(2_000));
-        assert_eq!(confirmation_cutoffs.trusted_since(&client("a")), Timestamp(2_001));
-        assert_eq!(confirmation_cutoffs.trusted_since(&client("b")), Timestamp(2_001));
+        assert_eq!(confirmation_cutoffs.both(&client("a")), (Timestamp(2_001), Timestamp(1_010)));
+        assert_eq!(confirmation_cutoffs.both(&client("b")), (Timestamp(2_001), Timestamp(0)));
     }
 
     #[test]

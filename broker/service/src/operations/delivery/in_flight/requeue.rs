@@ -105,15 +105,6 @@ impl DeliveryOps {
         }
     }
 
-    /// The clients with a response that has been unconfirmed for `age`. None of their deliveries is
-    /// renewed for the first time: if this leader fails, it is unknown which ones they received.
-    pub(crate) fn clients_unconfirmed_for(&self, age: Duration) -> HashSet<ClientId> {
-        match Instant::now().checked_sub(age) {
-            Some(then) => self.unconfirmed().clients_since(then),
-            None => Default::default(),
-        }
-    }
-
     /// Forgets the unconfirmed responses on loss of leadership.
     pub(crate) fn clear_unconfirmed(&self) {
         self.unconfirmed().clear();
@@ -186,11 +177,6 @@ impl DeliveryOps {
     /// lost.
     pub(crate) fn mark_unconfirmed(&self, clients: impl IntoIterator<Item = ClientId>) {
         self.confirmation_cutoffs().of(clients, self.view.log_time());
-    }
-
-    /// The time from which the client's deliveries count as confirmed.
-    pub(crate) fn trusted_since(&self, client: &ClientId) -> Timestamp {
-        self.confirmation_cutoffs().trusted_since(client)
     }
 
     /// The times of this leader's election, and of the client's last broken connection.

@@ -99,7 +99,7 @@ struct AccessPoint {
     sessions: HashSet<SessionId>,
     /// When its responses count as lost, unless it has a session by then.
     lost_at: Option<Instant>,
-    batches: HashMap<u64, (DeliveryBatch, Instant)>,
+    batches: HashMap<u64, DeliveryBatch>,
     early: EarlyOutcomes,
 }
 
@@ -168,7 +168,7 @@ impl UnconfirmedDeliveries {
         if let Some(end) = point.early.ends.remove(&call.number) {
             return Some((batch, end));
         }
-        if let Some((before, _)) = point.batches.insert(call.number, (batch, now)) {
+        if let Some(before) = point.batches.insert(call.number, batch) {
             // No RaftMQ access point reuses a call id.
             return Some((before, ResponseOutcome::UNKNOWN));
         }
@@ -185,7 +185,7 @@ impl UnconfirmedDeliveries {
         now: Instant,
     ) -> Option<DeliveryBatch> {
         let point = self.points.entry(point).or_insert_with(|| AccessPoint::new(now));
-        if let Some((batch, _)) = point.batches.remove(&number) {
+        if let Some(batch) = point.batches.remove(&number) {
             self.count -= 1;
             return Some(batch);
         }
@@ -198,7 +198,7 @@ impl UnconfirmedDeliveries {
         let lost: Vec<DeliveryBatch> = self
             .points
             .extract_if(|_, point| point.lost_at.is_some_and(|at| at <= now))
-            .flat_map(|(_, point)| point.batches.into_values().map(|(batch, _)| batch))
+            .flat_map(|(_, point)| point.batches.into_values())
             .collect();
         self.count -= lost.len();
         lost
@@ -206,13 +206,7 @@ impl UnconfirmedDeliveries {
 
     pub(super) fn delivery_ids(&self) -> HashSet<u64> {
         let batches = self.points.values().flat_map(|point| point.batches.values());
-        batches.filter_map(|(batch, _)| Some(batch.deliveries.first()?.handle.delivery)).collect()
-    }
-
-    /// The clients with a response that has been unconfirmed since `then` or earlier.
-    pub fn clients_since(&self, then: Instant) -> HashSet<ClientId> {
-        let batches = self.points.values().flat_map(|point| point.batches.values());
-        batches.filter(|(_, at)| *at <= then).map(|(batch, _)| batch.client.clone()).collect()
+        batches.filter_map(|batch| Some(batch.deliveries.first()?.handle.delivery)).collect()
     }
 }
 
@@ -359,14 +353,5 @@ mod tests {
         assert_eq!(out.points[&POINT].early.ends.len(), MAX_EARLY_OUTCOMES);
         assert_eq!(out.send(call(0), batch(1), now), None, "forgotten");
         assert!(out.send(call(1), batch(1), now).is_some());
-    }
-
-    #[test]
-    fn it_knows_who_has_waited_for_long() {
-        let now = Instant::now();
-        let mut out = UnconfirmedDeliveries::new(9);
-        out.send(call(1), batch(1), now);
-        assert!(out.clients_since(now - RECONNECT_TIMEOUT).is_empty());
-        assert_eq!(out.clients_since(now).len(), 1);
     }
 }

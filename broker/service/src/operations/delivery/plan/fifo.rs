@@ -59,8 +59,6 @@ pub(crate) trait OrderedQueues: Queues {
     fn messages(&self, head: &DueDelivery, most: usize) -> Result<DueBlock, Error>;
     /// Whether a message of the block is in flight or waiting.
     fn is_held(&self, queue: QueueId, block: u64) -> bool;
-    /// Whether waiting messages share records, which makes deferring many of them cheap.
-    fn shares_records(&self) -> bool;
     /// Whether a message waits for earlier ones of its block in another queue.
     fn awaits_handover(&self, _queue: QueueId, _offset: QueueOffset, _block: u64) -> bool {
         false
@@ -404,7 +402,7 @@ impl OrderedPlan {
         // hold every message group that has left its queue.
         let must_defer =
             evaluated.0 - to.0 >= MIN_DEFERRED_RUN || queues.ends_placement(queue, to..evaluated);
-        if must_defer && queues.shares_records() {
+        if must_defer {
             fresh.append(&mut passed);
             to = evaluated;
         }
@@ -520,10 +518,6 @@ mod tests {
             let messages: Vec<BlockMessage> = ready.messages.iter().take(most).copied().collect();
             self.asked.set(self.asked.get() + messages.len());
             Ok(DueBlock { complete: messages.len() == ready.messages.len(), messages })
-        }
-
-        fn shares_records(&self) -> bool {
-            true
         }
 
         fn is_held(&self, _: QueueId, block: u64) -> bool {

@@ -13,7 +13,6 @@ use super::skipped::Skipped;
 use super::suspects::Sieve;
 use super::unordered::{Entry, HIGHEST_FIRST, Overdue, Queues};
 use crate::machine::QueueEntry;
-use crate::machine::base::level;
 use crate::machine::{DueDelivery, State, TopicState};
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::handover::Gate;
@@ -63,10 +62,6 @@ impl Queues for QueueView<'_> {
 
     fn skipped_to(&self, queue: QueueId, from: QueueOffset) -> QueueOffset {
         self.skipped.end(queue, from)
-    }
-
-    fn sets_aside_in_pop(&self) -> bool {
-        self.state.level() >= level::ORDERED_ROLLOUTS
     }
 
     fn entries(&self, queue: QueueId, from: QueueOffset, most: usize) -> Result<Vec<Entry>, Error> {
@@ -139,10 +134,6 @@ impl OrderedQueues for QueueView<'_> {
         let messages = messages.map_while(|due| self.held(due).transpose());
         let messages = messages.collect::<Result<Vec<_>, Error>>()?;
         Ok(DueBlock { complete: messages.len() == all.len(), messages })
-    }
-
-    fn shares_records(&self) -> bool {
-        self.state.level() >= level::SHARED_RECORDS
     }
 
     fn awaits_handover(&self, queue: QueueId, offset: QueueOffset, block: u64) -> bool {

@@ -57,10 +57,6 @@ pub(crate) trait Queues {
     fn skipped_to(&self, _queue: QueueId, from: QueueOffset) -> QueueOffset {
         from
     }
-    /// Whether a pop can set a message aside without being granted it.
-    fn sets_aside_in_pop(&self) -> bool {
-        true
-    }
     /// Up to `most` entries starting at `from`.
     fn entries(&self, queue: QueueId, from: QueueOffset, most: usize) -> Result<Vec<Entry>, Error>;
     /// Up to `most` deliveries that expired at or before `now`, oldest first;
@@ -253,11 +249,10 @@ impl Plan {
             }
             match pick_request.filter_state.verdict(entry.position, entry.tag_hash) {
                 Verdict::Unwanted => (),
-                Verdict::ForOtherMember if queues.sets_aside_in_pop() => {
+                Verdict::ForOtherMember => {
                     self.set_aside.entry(queue).or_default().push(entry.offset);
                 }
-                // Otherwise another member's message is granted, and set aside when it is read.
-                Verdict::Wanted | Verdict::ForOtherMember => {
+                Verdict::Wanted => {
                     if !self.add(queue, &entry, pick_request) {
                         break;
                     }

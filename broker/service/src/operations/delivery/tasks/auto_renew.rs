@@ -9,7 +9,6 @@ use proto::ErrorChain;
 use proto::{ClientId, Timestamp, clock::millis, limits::AUTO_RENEW_INVISIBLE};
 use tracing::debug;
 
-use crate::machine::base::level;
 use crate::machine::{Command, Outcome, Renew, RenewalCandidate};
 use crate::operations::clients::CLIENT_TIMEOUT;
 use crate::operations::delivery::DeliveryOps;
@@ -20,9 +19,6 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// rounds may fail before they expire, and a delivery renewed once survives a leader change; see
 /// `ConfirmationCutoffs`.
 const RENEW_AHEAD: Duration = Duration::from_secs(45);
-/// No new delivery is renewed for a client that has left a response unread for this long; see
-/// `ConfirmationCutoffs`.
-const SLOW_RESPONSE: Duration = Duration::from_secs(5);
 /// Maximum concurrent renewals.
 const MAX_CONCURRENT: usize = 64;
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,25 +40,13 @@ async fn round(ops: &Arc<DeliveryOps>, leading_since: Instant) {
     // A new leader has not seen all clients yet.
     let in_grace_period = now.saturating_duration_since(leading_since) < CLIENT_TIMEOUT;
     let lives = |client: &ClientId| in_grace_period || ops.clients.registry().is_alive(client, now);
-    let only_confirmed = ops.view.level() >= level::CONFIRMED_DELIVERIES;
-    renew_all(ops, ops.view.now().plus(RENEW_AHEAD), only_confirmed, lives).await;
+    renew_all(ops, ops.view.now().plus(RENEW_AHEAD), lives).await;
 }
 
 /// Renews the deliveries of live clients that expire by `until`.
-async fn renew_all(
-    ops: &Arc<DeliveryOps>,
-    until: Timestamp,
-    only_confirmed: bool,
-    lives: impl Fn(&ClientId) -> bool,
-) {
-    let waiting = ops.clients_unconfirmed_for(SLOW_RESPONSE);
-    let trusted_since = |client: &ClientId| {
-        if only_confirmed || waiting.contains(client) {
-            Timestamp(u64::MAX)
-        } else {
-            ops.trusted_since(client)
-        }
-    };
+async fn renew_all(ops: &Arc<DeliveryOps>, until: Timestamp, lives: impl Fn(&ClientId) -> bool) {
+    // A delivery is first renewed by its confirmation, in `confirm.rs`.
+    let trusted_since = |_: &ClientId| Timestamp(u64::MAX);
     // The in-flight limits bound them. A limit here would be taken up by clients that are gone.
     let held = ops.view.renewal_candidates(until, usize::MAX, trusted_since);
     let living = held.into_iter().filter(|held| lives(&held.client));
@@ -81,7 +65,7 @@ async fn renew(ops: &Arc<DeliveryOps>, held: RenewalCandidate) {
     }
 }
 
-/// Renews every delivery that expires by `until`, whether or not its client is alive.
+/// Renews every confirmed delivery that expires by `until`, whether or not its client is alive.
 pub async fn renew_until(ops: &Arc<DeliveryOps>, until: Timestamp) {
-    renew_all(ops, until, false, |_| true).await;
+    renew_all(ops, until, |_| true).await;
 }

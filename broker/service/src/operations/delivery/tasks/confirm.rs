@@ -10,7 +10,6 @@ use proto::ErrorChain;
 use proto::Timestamp;
 use tracing::debug;
 
-use crate::machine::base::level;
 use crate::machine::{Command, ConfirmDeliveries, State, UnrenewedResponse};
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::in_flight::receipts::Evidence;
@@ -33,10 +32,9 @@ pub async fn run(ops: Arc<DeliveryOps>) {
         let responses = ops.view.list_deliveries(State::unrenewed_responses);
         ops.receipts().retain(&responses);
         ops.last_attempts().expire(Instant::now());
-        if ops.view.level() >= level::CONFIRMED_DELIVERIES {
-            let commands = stream::iter(plan(&ops, responses, applied));
-            commands.for_each_concurrent(MAX_CONCURRENT, |command| propose(&ops, command)).await;
-        }
+
+        let commands = stream::iter(plan(&ops, responses, applied));
+        commands.for_each_concurrent(MAX_CONCURRENT, |command| propose(&ops, command)).await;
     }
 }
 

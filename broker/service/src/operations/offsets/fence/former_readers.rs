@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use proto::ErrorChain;
 use proto::{ConsumerGroup, QueueOffset, Topic, tag_hash};
 
-use crate::machine::base::level;
 use crate::machine::offsets::former_readers::{FormerReader, FormerReaders};
 use crate::machine::{Command, PutFormerReaders};
 use crate::operations::offsets::OffsetOps;
@@ -34,9 +33,6 @@ impl OffsetOps {
 
         let deleted_at = self.view.read(|state| state.forks.deletion_time(topic));
         let (Some(readers), Some(deleted_at)) = (readers, deleted_at) else { return Ok(()) };
-        if self.view.level() < level::FORMER_READERS {
-            return Ok(());
-        }
 
         let put = PutFormerReaders { topic: topic.clone(), deleted_at, readers };
         if let Err(error) = self.replica.administer(&Command::PutFormerReaders(put), deadline).await

@@ -49,6 +49,7 @@ impl OffsetOps {
         Ok(None)
     }
 
+    /// Finds one only on a follower whose leader, of 0.1.5, has not raised the feature level yet.
     fn unpassed_deletion(&self, claim: &Claim<'_>) -> Result<Option<Fork>, Error> {
         let common_end = QueueOffset(0);
         let is_unpassed = self.view.read(|state| {
