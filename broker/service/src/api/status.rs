@@ -14,7 +14,7 @@ use crate::replica::{Error, ErrorOutcome, LiteError};
 
 /// The status for the client. Returns `Err` for errors that the gateway handles, by trying another
 /// node or reporting an unknown outcome.
-pub fn for_client(error: &Error) -> Result<v2::Status, LeaderError> {
+pub(crate) fn for_client(error: &Error) -> Result<v2::Status, LeaderError> {
     if let Error::NotLeader { leader } = error {
         return Err(LeaderError::NotLeader { leader: leader.clone() });
     }
@@ -62,7 +62,7 @@ pub(crate) fn query_code(has_failed: bool) -> i32 {
 }
 
 /// The status of a poll that ended without a message.
-pub fn no_new_message() -> v2::Status {
+pub(crate) fn no_new_message() -> v2::Status {
     v2::Status { code: Code::MessageNotFound.into(), message: "no new message".to_owned() }
 }
 

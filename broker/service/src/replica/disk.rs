@@ -103,7 +103,7 @@ impl Disk {
     }
 
     /// Records the disk reports of all members, including this node.
-    pub fn observe_replicas(&self, replicas: Vec<ReplicaDisk>) {
+    pub(crate) fn observe_replicas(&self, replicas: Vec<ReplicaDisk>) {
         let mut logged = self.logged.lock();
         for ReplicaDisk { node, space, .. } in &replicas {
             let Some(space) = *space else { continue };

@@ -58,7 +58,7 @@ impl CatalogOps {
         self.view.topic(&topic).ok_or(Error::TopicNotFound(topic))
     }
 
-    /// The RPCs for single parts carry no placement of keys, without which the topic cannot deduplicate.
+    /// `PutQueues` carries no placement of keys, without which the topic cannot deduplicate.
     fn would_drop_deduplication(&self, topic: &Topic, config: &TopicConfig) -> bool {
         self.view.read(|state| {
             let history = state.catalog.placement_history(topic);

@@ -30,7 +30,7 @@ impl ClientOps {
     }
 
     /// Waits until this node has been the leader long enough to know every client.
-    pub async fn await_announcements(&self) -> Result<(), Error> {
+    pub(crate) async fn await_announcements(&self) -> Result<(), Error> {
         loop {
             self.replica.leading()?;
             let term = self.replica.role.borrow().term;

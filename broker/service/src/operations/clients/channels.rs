@@ -66,14 +66,14 @@ impl ClientChannels {
     }
 
     /// Records that the client is reachable through this session.
-    pub fn add_client(&self, id: SessionId, client: ClientId) {
+    pub(crate) fn add_client(&self, id: SessionId, client: ClientId) {
         if let Some(session) = self.lock().sessions.get_mut(&id) {
             session.clients.insert(client);
         }
     }
 
     /// Records that the client is no longer reachable through this session.
-    pub fn remove_client(&self, id: SessionId, client: &ClientId) {
+    pub(crate) fn remove_client(&self, id: SessionId, client: &ClientId) {
         if let Some(session) = self.lock().sessions.get_mut(&id) {
             session.clients.remove(client);
         }

@@ -28,7 +28,7 @@ impl Names {
 
 impl ClientOps {
     /// The consumer groups of the connected consumers, and the topics that they subscribe to.
-    pub fn consumer_names(&self) -> Names {
+    pub(crate) fn consumer_names(&self) -> Names {
         let mut names = Names::default();
         for (group, topic) in self.current_filters.subscriptions() {
             names.groups.insert(group);

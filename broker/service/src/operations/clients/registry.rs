@@ -274,7 +274,7 @@ impl Clients {
 
     /// The live pull consumers of a group that take part in a topic's queue assignment, sorted. One
     /// that names no topics takes part in all.
-    pub fn pull_members(
+    pub(crate) fn pull_members(
         &self,
         group: &ConsumerGroup,
         topic: &Topic,

@@ -7,7 +7,7 @@ use proto::remoting::PropertyMap;
 use proto::{Filter, classic::Message, tag_hash};
 
 use super::MessageOps;
-use crate::machine::rollouts::{PutFilters, RolloutFilters};
+use crate::machine::rollouts::{FilterList, RolloutFilters};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WantedBy {
@@ -89,7 +89,7 @@ impl Interests {
         };
 
         let has_unknown_filter =
-            !self.is_own_known || self.awaited.len() >= PutFilters::MAX_FILTERS;
+            !self.is_own_known || self.awaited.len() >= FilterList::MAX_FILTERS;
 
         if self.own.iter().all(matches) {
             WantedBy::Reader

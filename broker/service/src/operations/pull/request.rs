@@ -358,7 +358,7 @@ impl Pulled {
 
 /// The polling time of a pull: the requested one, or else the time to the deadline less the
 /// client's reserve; never beyond the deadline. Unlike a receive call, a pull may request no wait.
-pub fn pulling_time(asked: Option<Duration>, left: Duration) -> Duration {
+pub(crate) fn pulling_time(asked: Option<Duration>, left: Duration) -> Duration {
     asked
         .unwrap_or_else(|| left.saturating_sub(CLIENT_RESERVE))
         .min(limits::LONG_POLL_MAX)

@@ -39,7 +39,7 @@ impl RolloutOps {
         let recorded = self.recorded(key).unwrap_or_default();
         let is_news = |filter: &Filter| match status_in(&recorded, filter) {
             Some(status) => status == FilterStatus::Departed,
-            None => recorded.filters.len() < PutFilters::MAX_FILTERS,
+            None => recorded.filters.len() < FilterList::MAX_FILTERS,
         };
         if self.members.filters(key).iter().any(is_news) && self.replica.is_leader() {
             Box::pin(self.update_filters(key, deadline)).await?;
@@ -53,7 +53,7 @@ impl RolloutOps {
 
     /// Whether a member of a rollout may have reported this filter.
     pub(crate) fn may_be_reported(recorded: &RolloutFilters, filter: &Filter) -> bool {
-        status_in(recorded, filter).is_some() || recorded.filters.len() >= PutFilters::MAX_FILTERS
+        status_in(recorded, filter).is_some() || recorded.filters.len() >= FilterList::MAX_FILTERS
     }
 
     /// The subscriptions that have a rollout, or may need one.

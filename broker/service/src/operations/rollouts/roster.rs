@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use proto::Filter;
 
-use crate::machine::rollouts::{FilterStatus, PutFilters, RecordedFilter};
+use crate::machine::rollouts::{FilterList, FilterStatus, RecordedFilter};
 
 /// The grace period of a filter that nothing needs to wait for. A classic member that has reconnected
 /// is unknown until its next heartbeat, for up to 30 s. Its pulls are safe only in a rollout.
@@ -204,13 +204,13 @@ impl Tracked {
 
 /// Retires older filters without members early, since a full list counts as wanting every message.
 fn make_room(list: &mut Vec<RecordedFilter>, observation: &Observation) {
-    while list.len() >= PutFilters::MAX_FILTERS {
+    while list.len() >= FilterList::MAX_FILTERS {
         let mut older = list[..list.len() - 1].iter();
         let absent = older.position(|known| observation.members_of(&known.filter).is_none());
         let Some(index) = absent else { break };
         list.remove(index);
     }
-    list.truncate(PutFilters::MAX_FILTERS);
+    list.truncate(FilterList::MAX_FILTERS);
 }
 
 /// Whether `wider` is known to match every message that `filter` matches.

@@ -73,7 +73,7 @@ impl LongPolls {
     }
 
     /// True if the subscription has waiters.
-    pub fn has_waiters(&self, subscription: &SubscriptionKey) -> bool {
+    pub(crate) fn has_waiters(&self, subscription: &SubscriptionKey) -> bool {
         self.wait_queues.contains_key(subscription)
     }
 
@@ -112,7 +112,7 @@ impl LongPolls {
     }
 
     /// Wakes the first waiter of each group after an append to `topic`.
-    pub fn wake_topic(&mut self, topic: &Topic) -> Vec<WaitId> {
+    pub(crate) fn wake_topic(&mut self, topic: &Topic) -> Vec<WaitId> {
         let Some(groups) = self.groups.get(topic) else { return Vec::new() };
         let groups: Vec<ConsumerGroup> = groups.iter().cloned().collect();
         groups
@@ -129,7 +129,7 @@ impl LongPolls {
     }
 
     /// Wakes the first waiter of each wait queue whose due time has passed.
-    pub fn wake_due(&mut self, now: Timestamp) -> Vec<WaitId> {
+    pub(crate) fn wake_due(&mut self, now: Timestamp) -> Vec<WaitId> {
         let mut woken = Vec::new();
         while let Some((at, subscription)) = self.dues.pop_first_if(|(at, _)| *at <= now) {
             if let Some(wait_queue) = self.wait_queues.get_mut(&subscription)
@@ -143,7 +143,7 @@ impl LongPolls {
     }
 
     /// Wakes all waiters, because this node can no longer serve them or all must check again.
-    pub fn wake_all(&mut self) -> Vec<WaitId> {
+    pub(crate) fn wake_all(&mut self) -> Vec<WaitId> {
         let woken = self.subscriptions.keys().copied().collect();
         self.subscriptions.clear();
         self.wait_queues.clear();

@@ -88,7 +88,7 @@ impl PullWaiters {
     }
 
     /// Wakes all waiters.
-    pub fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         let wakers = Self::changed(self.lock().topics.values_mut());
         wakers.into_iter().for_each(Waker::wake);
     }

@@ -56,7 +56,7 @@ impl ReceiveWaiters {
     }
 
     /// Wakes the subscription's next waiter, because more messages may be available.
-    pub fn wake_next(&self, subscription: &SubscriptionKey) {
+    pub(crate) fn wake_next(&self, subscription: &SubscriptionKey) {
         self.wake_selected(|polls| polls.wake(subscription).into_iter().collect());
     }
 
@@ -74,12 +74,12 @@ impl ReceiveWaiters {
     }
 
     /// Wakes all waiters.
-    pub fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         self.wake_selected(LongPolls::wake_all);
     }
 
     /// True if the subscription has waiters.
-    pub fn has_waiters(&self, subscription: &SubscriptionKey) -> bool {
+    pub(crate) fn has_waiters(&self, subscription: &SubscriptionKey) -> bool {
         self.lock().polls.has_waiters(subscription)
     }
 

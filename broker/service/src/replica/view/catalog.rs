@@ -140,7 +140,7 @@ impl View {
     }
 
     /// Changes whenever a live setting does, except when it arrives in a snapshot.
-    pub fn live_settings_changed(&self) -> watch::Receiver<u64> {
+    pub(crate) fn live_settings_changed(&self) -> watch::Receiver<u64> {
         self.signals.live_settings.subscribe()
     }
 }

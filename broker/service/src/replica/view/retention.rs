@@ -21,7 +21,7 @@ impl View {
     }
 
     /// Every topic with its retention setting and number of queues.
-    pub fn topic_retentions(&self) -> Vec<(Topic, Retention, u32)> {
+    pub(crate) fn topic_retentions(&self) -> Vec<(Topic, Retention, u32)> {
         self.list_topics(|topic| [(topic.name().clone(), topic.retention(), topic.readable())])
     }
 

@@ -10,7 +10,7 @@ use crate::replica::signals::alarm::Alarm;
 
 impl View {
     /// Fires when a delayed message is stored that is due before the timer task would wake.
-    pub fn timer_alarm(&self) -> &Alarm {
+    pub(crate) fn timer_alarm(&self) -> &Alarm {
         &self.signals.timers
     }
 

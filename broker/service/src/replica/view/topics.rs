@@ -42,16 +42,6 @@ impl View {
         self.signals.topics.subscribe()
     }
 
-    /// Topics whose last queue can be closed.
-    pub fn closable(&self) -> Vec<Topic> {
-        self.state.read().closable().cloned().collect()
-    }
-
-    /// Whether any topic has queues that are to be removed.
-    pub fn is_shrinking(&self) -> bool {
-        self.state.read().is_shrinking()
-    }
-
     /// When a message entered its queue, in log time. An estimate if it is offloaded and not cached.
     pub(crate) fn entry_time(
         &self,

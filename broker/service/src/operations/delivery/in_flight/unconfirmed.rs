@@ -66,13 +66,13 @@ impl ResponseOutcome {
 impl DeliveryBatch {
     /// Whether the client may already hold these messages. A delayed call can arrive after its own
     /// retry, and then the client no longer waits for its response.
-    pub fn may_be_held(&self) -> bool {
+    pub(crate) fn may_be_held(&self) -> bool {
         self.deliveries.iter().any(|out| out.repeated)
     }
 
     /// The deliveries to release. A message that the client may have seen counts as attempted,
     /// because it might be the one that crashes its consumers.
-    pub fn to_release(&self, end: ResponseOutcome) -> Vec<RequeuedDelivery> {
+    pub(crate) fn to_release(&self, end: ResponseOutcome) -> Vec<RequeuedDelivery> {
         let (seen, unseen) = self.deliveries.split_at(end.passed.min(self.deliveries.len()));
         let seen = seen.iter().filter(|_| !end.read).map(|out| out.returned(out.attempt));
         seen.chain(unseen.iter().map(|out| out.returned(out.before))).collect()

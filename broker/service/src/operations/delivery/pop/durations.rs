@@ -30,7 +30,7 @@ pub fn invisible_duration(
 /// client's reserve; clamped to the limits and never beyond the deadline. A client configured not
 /// to wait leaves only its request timeout, which is below the minimum polling time but not an
 /// error.
-pub fn polling_time(asked: Option<Duration>, left: Duration) -> Result<Duration, Error> {
+pub(crate) fn polling_time(asked: Option<Duration>, left: Duration) -> Result<Duration, Error> {
     let beside = left.saturating_sub(CLIENT_RESERVE);
     let wanted = asked.unwrap_or(beside).clamp(limits::LONG_POLL_MIN, limits::LONG_POLL_MAX);
     if wanted + RESPONSE_RESERVE <= left {

@@ -113,13 +113,13 @@ impl ReservationTable {
 impl ReservedOffsets {
     /// The first offset of the queue that is neither delivered nor proposed, given the group's
     /// progress.
-    pub fn fresh_from(&self, queue: QueueId, next: QueueOffset) -> QueueOffset {
+    pub(crate) fn fresh_from(&self, queue: QueueId, next: QueueOffset) -> QueueOffset {
         let to_reserve = self.queues.get(&queue).and_then(|reserved| reserved.fresh_to);
         to_reserve.map_or(next, |to| to.max(next))
     }
 
     /// Whether a redelivery of this offset is already proposed.
-    pub fn is_redelivery_reserved(&self, queue: QueueId, offset: QueueOffset) -> bool {
+    pub(crate) fn is_redelivery_reserved(&self, queue: QueueId, offset: QueueOffset) -> bool {
         self.queues.get(&queue).is_some_and(|reserved| reserved.again.contains(&offset))
     }
 
@@ -137,12 +137,12 @@ impl ReservedOffsets {
     }
 
     /// Number of reserved redeliveries.
-    pub fn redelivery_count(&self) -> usize {
+    pub(crate) fn redelivery_count(&self) -> usize {
         self.queues.values().map(|reserved| reserved.again.len()).sum()
     }
 
     /// Advances the round-robin counter that selects the first queue to scan.
-    pub fn next_turn(&mut self) -> u32 {
+    pub(crate) fn next_turn(&mut self) -> u32 {
         self.turn = self.turn.wrapping_add(1);
         self.turn
     }
@@ -151,7 +151,7 @@ impl ReservedOffsets {
 impl Reservation {
     /// Records that the whole proposal was granted: the group's progress has passed the reserved
     /// offsets, so calls that started after them skipped nothing.
-    pub fn fulfilled(mut self) {
+    pub(crate) fn fulfilled(mut self) {
         self.is_fulfilled = true;
     }
 }
