@@ -107,7 +107,7 @@ impl Replica {
     /// # Errors
     /// The key is unknown or cannot be changed at run time, or the value conflicts with other
     /// settings.
-    pub(crate) async fn put_live_setting(
+    pub async fn put_live_setting(
         &self,
         key: String,
         value: Option<String>,

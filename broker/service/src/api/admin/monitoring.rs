@@ -38,7 +38,6 @@ pub(super) fn traffic(
         Kind::Sent | Kind::SendRate => Series::Sent(topic?),
         Kind::Delivered => Series::Delivered(group?, topic?),
         Kind::SentBack => Series::SentBack(group?, topic?),
-        _ => return Err(Error::Unsupported("this kind of traffic")),
     };
     let (count, length) = broker.replica.metrics.rates().last_minute(&series);
     response.minute = Some(window(count, length));

@@ -5,7 +5,7 @@ use proto::SendMessageRequest;
 use proto::v2::{SendMessageResponse, SendResultEntry, Status};
 
 use crate::api::adapter::BrokerAdapter;
-use crate::{api::status, operations::Broker, operations::messages::Sent};
+use crate::{api::status, operations::messages::Sent};
 
 impl BrokerAdapter {
     pub(crate) async fn send(
@@ -19,13 +19,13 @@ impl BrokerAdapter {
             .send_from(caller.client_id.as_ref(), caller.language, request, caller.deadline)
             .await;
         match sent {
-            Ok(sent) => Ok(stored(&self.broker, sent)),
+            Ok(sent) => Ok(stored(sent)),
             Err(error) => status::for_client(&error).map(refused),
         }
     }
 }
 
-fn stored(broker: &Broker, sent: Vec<Sent>) -> SendMessageResponse {
+fn stored(sent: Vec<Sent>) -> SendMessageResponse {
     let entry = |sent: Sent| SendResultEntry {
         status: Some(status::entry_ok()),
         message_id: sent.message_id,

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use gateway_core::{AdminFanout, Directory, RemoteDirectory};
 use proto::admin::admin_server::Admin;
 use proto::admin::{AddSubscriptionsRequest, Subscription};
-use proto::queues::{self, SUBSCRIPTIONS_PER_REQUEST};
+use proto::queues::SUBSCRIPTIONS_PER_REQUEST;
 use proto::{BrokerName, ConsumerGroup, Timestamp, Topic};
 use tracing::debug;
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::classic::Consumer;
 use proto::classic::commit::Rewind;
-use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, Topic, queues};
+use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, Topic};
 
 use super::OffsetOps;
 use crate::machine::{CommitOffset, Subscribe};

@@ -11,7 +11,7 @@ use tracing::warn;
 
 use super::QueryOps;
 use super::query::Partial;
-use super::query::{MessageQuery, Query, RESPONSE_BYTES};
+use super::query::{Query, RESPONSE_BYTES};
 use crate::machine::Rejection;
 use crate::operations::messages::Body;
 use crate::replica::{Error, ResponseSize};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use proto::ErrorChain;
 use proto::remoting::retrying_group;
-use proto::{ConsumerGroup, Timestamp, Topic, queues};
+use proto::{ConsumerGroup, Timestamp, Topic};
 use tracing::{debug, info};
 
 use super::RetentionOps;

@@ -32,7 +32,7 @@ impl DeliveryOps {
     }
 
     /// Number of unconfirmed responses. At the limit no more messages are delivered.
-    pub(crate) fn unconfirmed_responses(&self) -> usize {
+    pub fn unconfirmed_responses(&self) -> usize {
         self.unconfirmed().len()
     }
 
