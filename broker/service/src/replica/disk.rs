@@ -103,7 +103,7 @@ impl Disk {
     }
 
     /// Records the disk reports of all members, including this node.
-    pub fn observe_replicas(&self, replicas: Vec<ReplicaDisk>) {
+    pub(crate) fn observe_replicas(&self, replicas: Vec<ReplicaDisk>) {
         let mut logged = self.logged.lock();
         for ReplicaDisk { node, space, .. } in &replicas {
             let Some(space) = *space else { continue };
@@ -145,7 +145,6 @@ impl Disk {
     }
 
     /// This node's disk for the runtime table. It is `filling` within a tenth of its size of `high`.
-    #[doc(hidden)]
     pub fn status(&self) -> &'static str {
         let space = self.space();
         let later = Space { free: space.free.saturating_sub(space.total / 10), ..space };

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use gateway_core::{AdminFanout, Directory, RemoteDirectory};
 use proto::admin::admin_server::Admin;
 use proto::admin::{AddSubscriptionsRequest, Subscription};
-use proto::queues::{self, SUBSCRIPTIONS_PER_REQUEST};
+use proto::queues::SUBSCRIPTIONS_PER_REQUEST;
 use proto::{BrokerName, ConsumerGroup, Timestamp, Topic};
 use tracing::debug;
 
@@ -51,8 +51,7 @@ pub async fn run(
             Ok(()) = topics_changed => {}
             () = tokio::time::sleep(INTERVAL) => {}
         }
-        let is_active = ops.replica.leading().is_ok() && ops.view.level() >= queues::LEVEL;
-        if !is_active || directory.groups().len() < 2 {
+        if !ops.replica.is_leader() || directory.groups().len() < 2 {
             sent = HashSet::new();
             complete_at = None;
             continue;
