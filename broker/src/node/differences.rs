@@ -29,15 +29,12 @@ pub(super) async fn run(
     sleep(FIRST_DELAY).await;
     loop {
         let request = DescribeReplicasRequest { broker_name: broker.name().to_string() };
-        let mut live = broker.view.live_settings();
         let response = admin.describe_replicas(Request::new(request)).await;
-        live.extend(broker.view.live_settings());
 
         // A node that waits to be added may not know its broker group yet.
         if let Some(mut comparison) =
             response.ok().and_then(|response| response.into_inner().groups.pop())
         {
-            broker.retention.note_compared_limits(&comparison.replicas, &live);
             keep_unverified(&previous, &mut comparison);
             broker.replica.metrics.differences.update(&comparison);
             log_changes(&previous, &comparison.differences);

@@ -17,7 +17,7 @@ pub async fn publish_group(broker: Arc<Broker>, cluster: String, directory: Arc<
     let mut topics = broker.view().topics_changed();
     let mut feed = RouteFeed::default();
     loop {
-        let status = broker.replica.group.status();
+        let status = broker.replica.status();
         // A node that is not a member yet knows less about the group than any other source.
         if !status.waits_to_be_added {
             directory.observe_group(group_view(&broker, &cluster, &status));

@@ -151,7 +151,7 @@ fn predecessor(status: &Status) -> Option<NodeId> {
 
 impl HttpEndpoints for NodeEndpoints {
     fn metrics(&self) -> String {
-        let status = self.broker.replica.group.status();
+        let status = self.broker.replica.status();
         let kept = self.broker.view.retention_stats();
         let now = self.broker.view.clock().wall();
         let oldest_ms = kept.since.map_or(0, |since| millis(now.since(since)));
@@ -208,7 +208,7 @@ impl HttpEndpoints for NodeEndpoints {
             }
             _ => {}
         }
-        let status = self.broker.replica.group.status();
+        let status = self.broker.replica.status();
         let caught_up = self.broker.replica.group.has_caught_up();
         let diverged = self.broker.replica.group.diverged_peers();
         let refuses_leader = status.leader.is_some_and(|leader| diverged.contains(&leader));
@@ -236,7 +236,7 @@ impl HttpEndpoints for NodeEndpoints {
     }
 
     fn status(&self) -> String {
-        let status = self.broker.replica.group.status();
+        let status = self.broker.replica.status();
         let health = self.broker.replica.group.health().borrow().clone();
         let members: Vec<_> = status
             .members

@@ -6,7 +6,7 @@ use commitlog::{position::LogOffset, segment_name};
 
 use crate::{
     client::{OK, message, poll},
-    harness::{Node, eventually},
+    harness::Node,
     pull::{pull, pull_of},
 };
 
@@ -22,8 +22,6 @@ fn corrupt(node: &Node, body: &str) {
 #[tokio::test]
 async fn a_corrupt_message_is_not_delivered_and_its_neighbour_is() {
     let node = Node::start().await;
-    let is_raised = || async { (node.server().broker().view().level() >= 6).then_some(()) };
-    eventually("the feature level is raised", is_raised).await;
     let client = node.client("c").await;
     client.sent(&[message("t", "id-1", "first body")]).await;
     client.sent(&[message("other", "id-2", "second body")]).await;

@@ -113,13 +113,13 @@ async fn a_long_worker_beside_polls_that_it_gives_up_keeps_its_message() {
     abandon_response(&client, renewed("g")).await;
     let broker = node.server().broker();
     let far = Timestamp(u64::MAX);
-    let held =
-        || broker.view().renewal_candidates(far, 9, |client| broker.delivery.trusted_since(client));
+    let held = || broker.view().renewal_candidates(far, 9, |_| far);
     let other = node.client("other").await;
     let rest = within("the rest comes again", other.receive_all("g", "t", MANY)).await;
     assert!(rest.iter().all(|m| system(m).message_id != "id-0"), "only what was given up");
     wait_until_confirmed(&node).await;
-    assert_eq!(held().len(), 1, "the first message is renewed");
+    eventually("the first message is confirmed", || async { (held().len() == 1).then_some(()) })
+        .await;
     let before = held()[0].due;
     tokio::time::sleep(Duration::from_millis(5)).await;
     renew_until(&broker.delivery, far).await;

@@ -117,7 +117,7 @@ async fn a_living_clients_delivery_is_renewed() {
 }
 
 #[tokio::test]
-async fn a_delivery_that_may_be_lost_is_not_renewed() {
+async fn an_unconfirmed_delivery_is_not_renewed() {
     let node = Node::start().await;
     let client = node.client("c").await;
     client.sent(&[message("t", "id", "body")]).await;
@@ -126,14 +126,8 @@ async fn a_delivery_that_may_be_lost_is_not_renewed() {
     client.receive(renewed).await;
     let broker = node.server().broker();
     let far = proto::Timestamp(u64::MAX);
-    let held = || {
-        broker.view().renewal_candidates(far, 10, |client| broker.delivery.trusted_since(client))
-    };
-    let due = held()[0].due;
-    // As after the crash of an access point.
-    let id: proto::ClientId = "c".parse().unwrap();
-    broker.delivery.mark_unconfirmed([id]);
-    assert_eq!(held(), []);
+    let due = broker.view().renewal_candidates(far, 10, |_| proto::Timestamp(0))[0].due;
+    assert_eq!(broker.view().renewal_candidates(far, 10, |_| far), []);
     renew_until(&broker.delivery, far).await;
     let all = broker.view().renewal_candidates(far, 10, |_| proto::Timestamp(0));
     assert_eq!(all[0].due, due, "it ends when it would have ended");

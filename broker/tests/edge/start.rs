@@ -64,6 +64,17 @@ async fn a_directory_in_use_is_named() {
 }
 
 #[tokio::test]
+async fn a_new_group_is_at_the_floor_when_its_leader_serves() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(config(dir.path())).await.unwrap();
+
+    let mut role = server.broker().role();
+    role.wait_for(Role::is_leader).await.unwrap();
+    assert!(server.broker().view().level() >= broker_state::machine::base::level::FLOOR);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_directory_of_another_node_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let settings = config(dir.path());

@@ -22,7 +22,6 @@ use proto::{BrokerName, Topic, queues};
 use tracing::{debug, warn};
 
 use crate::api::admin::specs;
-use crate::machine::base::level;
 use crate::operations::{Broker, retention_time};
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -38,8 +37,6 @@ const CONCURRENT_PROPOSALS: usize = 32;
 struct Peer {
     /// Its stamp when it last had nothing newer.
     stamp: Option<u64>,
-    /// This broker group's feature level at that time.
-    own_level: u32,
     /// What the last poll found, by topic and consumer group.
     suspected: BTreeMap<(String, String), SpecParts>,
 }
@@ -80,7 +77,7 @@ impl Task {
     /// The other broker groups of this cluster that have a leader; none unless this node leads.
     fn peers(&self, directory: &RemoteDirectory) -> Vec<BrokerName> {
         let replica = &self.broker.replica;
-        if replica.leading().is_err() || replica.view.level() < level::SPECS {
+        if replica.leading().is_err() {
             return Vec::new();
         }
         let cluster = &replica.effective_config().config.cluster;
@@ -94,11 +91,6 @@ impl Task {
 
     /// Returns the number of names that it compared.
     async fn poll(&mut self, name: &BrokerName, peer: &mut Peer) -> Result<usize> {
-        let own_level = self.broker.view().level();
-        if own_level != peer.own_level {
-            *peer = Peer { own_level, ..Peer::default() };
-        }
-
         let mut request =
             ListSpecsRequest { all_topics: true, all_groups: true, ..Default::default() };
         let everything = request.clone();
@@ -115,10 +107,7 @@ impl Task {
             }
         };
 
-        let mut result = Ok(());
-        if own_level >= level::CATCH_UP {
-            result = quotas::copy(&self.broker, &theirs.quotas).await;
-        }
+        let mut result = quotas::copy(&self.broker, &theirs.quotas).await;
 
         // This fails only if the node no longer leads.
         let Ok(own) = specs::list(&self.broker, &everything).await else { return Ok(0) };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use gateway_core::directory::RemoteDirectoryConfig;
 use gateway_core::internal::HandoverClient;
-use gateway_core::{AdminFanout, Gateway, RemoteDirectory};
+use gateway_core::{Gateway, RemoteDirectory};
 
 use super::environment::Environment;
 use super::replica::StartedReplica;
@@ -46,12 +46,7 @@ impl AccessPoint {
             .peers
             .get_or_init(|| HandoverClient::new(transport.clone(), directory.clone()));
 
-        let checks = Checks {
-            transport: transport.clone(),
-            admin: AdminFanout::with_transport(transport.clone(), Arc::clone(&directory)),
-            cluster: config.cluster.clone(),
-            group: broker.name().clone(),
-        };
+        let checks = Checks { transport: transport.clone(), cluster: config.cluster.clone() };
         broker.replica.name_servers.checks.get_or_init(|| Box::new(checks));
         environment.reloader.broker.get_or_init(|| Arc::downgrade(&broker));
 
