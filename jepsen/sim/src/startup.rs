@@ -115,7 +115,7 @@ impl Node {
         let signals = Signals::new(waiters.clone(), PullWaiters::new(MAX_WAITERS));
         let notifier = signals.clone();
         let machine = Machine::open(store, world.plan.segment_size, move |effects| {
-            notifier.dispatch(effects)
+            notifier.dispatch(effects);
         });
         let machine = machine.map_err(|error| Failure { refusal: None, text: chain(&error) })?;
         let state = machine.state();
