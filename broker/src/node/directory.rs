@@ -12,7 +12,11 @@ use crate::{operations::Broker, operations::catalog::member};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Publishes changes of the group and its topics to the directory. Runs until dropped.
-pub async fn publish_group(broker: Arc<Broker>, cluster: String, directory: Arc<RemoteDirectory>) {
+pub(crate) async fn publish_group(
+    broker: Arc<Broker>,
+    cluster: String,
+    directory: Arc<RemoteDirectory>,
+) {
     let mut role = broker.role();
     let mut topics = broker.view().topics_changed();
     let mut feed = RouteFeed::default();

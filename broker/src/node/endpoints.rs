@@ -19,7 +19,7 @@ use crate::{machine::base::level, monitoring::Sample, operations::Broker};
 
 /// This node's HTTP endpoints.
 #[derive(Debug)]
-pub struct NodeEndpoints {
+pub(crate) struct NodeEndpoints {
     broker: Arc<Broker>,
     hops: Hops,
     stopping: AtomicBool,
@@ -35,7 +35,7 @@ pub(super) struct Handover {
 
 impl NodeEndpoints {
     /// Reports on `broker`, and on the calls that its access point forwards.
-    pub fn new(broker: Arc<Broker>, hops: Hops) -> Arc<Self> {
+    pub(crate) fn new(broker: Arc<Broker>, hops: Hops) -> Arc<Self> {
         let stopping = AtomicBool::new(false);
         Arc::new(NodeEndpoints { broker, hops, stopping, handover: Handover::default() })
     }
@@ -93,7 +93,7 @@ impl NodeEndpoints {
     }
 
     /// Marks the node as not ready, so that load balancers send clients elsewhere.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
     }
 }

@@ -8,7 +8,7 @@ use super::{
     load,
 };
 
-pub const KEY: &str = "namesrv";
+pub(crate) const KEY: &str = "namesrv";
 /// The replicated record of the addresses that an override of [`KEY`] replaces. It is no setting.
 pub(crate) const REPLACED_KEY: &str = "namesrv.replaced";
 

@@ -12,7 +12,7 @@ use crate::machine::apply::table::Command;
 use crate::machine::base::{Outcome, Rejection};
 
 fn put_group_options(version: u64, deleted: bool) -> Command {
-    let mut options =
+    let options =
         GroupOptions { version, deleted, notify_disabled: !deleted, ..Default::default() };
     let options = options.encode_to_vec().into();
     Command::PutGroupOptions(PutGroupOptions { group: group(), options })

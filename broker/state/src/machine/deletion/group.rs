@@ -89,7 +89,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::apply::script::{Script, ack, group, handle, pick, pop};
+    use crate::machine::apply::script::{Script, ack, group, handle, pick, pop, topic};
     use crate::machine::apply::table::Command;
     use crate::machine::base::AckOutcome;
 

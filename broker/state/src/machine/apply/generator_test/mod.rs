@@ -627,7 +627,7 @@ impl Generator<'_> {
                 return Command::RecordTraffic(RecordTraffic { id: large, counts }).encode();
             }
             13 => {
-                let mut options =
+                let options =
                     GroupOptions { deleted: self.one_in(2), version, ..Default::default() };
                 let options = options.encode_to_vec().into();
                 return Command::PutGroupOptions(PutGroupOptions { group, options }).encode();

@@ -78,7 +78,7 @@ impl Generator<'_> {
         let group = self.group();
         let config = self.put_group(group.clone()).config;
         let enabled = !self.one_in(4);
-        let mut options = GroupOptions { version: self.version(), ..Default::default() };
+        let options = GroupOptions { version: self.version(), ..Default::default() };
         let options = Versioned { version: options.version, value: options.encode_to_vec().into() };
         let bind_topic = self.one_in(2).then(|| self.topic());
         PutGroupSpec {
