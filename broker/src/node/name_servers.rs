@@ -13,7 +13,7 @@ use proto::registry::{SnapshotRequest, registry_client::RegistryClient};
 use proto::{ErrorChain, limits::GRPC_BYTES};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use tonic::{Code, Request, transport::Endpoint};
+use tonic::{Code, transport::Endpoint};
 use tracing::{error, info, warn};
 
 use crate::operations::Broker;

@@ -16,7 +16,7 @@ use crate::operations::{
 use crate::replica::{Task, level_task};
 
 /// Starts all leader tasks. They end when `leader_tasks` is shut down.
-pub fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
+pub(super) fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     let waiting = Arc::clone(&broker.replica.waiting);
     let view = broker.view().clone();
     let watch_due_times = async move { waiting.watch_due_times(|| view.now()).await };

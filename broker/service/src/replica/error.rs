@@ -16,7 +16,7 @@ use crate::tier::TierError;
 
 /// The outcome of a failed operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ErrorOutcome {
+pub(crate) enum ErrorOutcome {
     /// Not applied. The same request would fail again.
     Rejected,
     /// Not applied. The request can be retried.

@@ -21,7 +21,7 @@ pub(super) async fn redrive(
     let group = if group_only { only_group } else { group };
 
     let (count, others) =
-        broker.dead_letters.redrive_to(&group.parse()?, group_only, max, deadline()).await?;
+        broker.dead_letters.redrive(&group.parse()?, group_only, max, deadline()).await?;
     let other_groups = others.iter().map(ToString::to_string).collect();
     Ok(RedriveDeadLettersResponse { error: None, count, other_groups })
 }

@@ -25,7 +25,7 @@ impl BrokerAdapter {
             let group = ConsumerGroup::from_resource(request.group.as_ref())?;
             let (topic, queue) = queue(request.message_queue.as_ref())?;
             let commit = CommitOffset { group, topic, queue, offset: offset(request.offset)? };
-            self.broker.offsets.commit_as_reader(commit, &reader(caller), caller.deadline).await
+            self.broker.offsets.commit_offset(commit, &reader(caller), caller.deadline).await
         };
         let status = match outcome.await {
             Ok(_committed) => status::ok(),

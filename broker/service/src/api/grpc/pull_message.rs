@@ -34,7 +34,7 @@ impl BrokerAdapter {
         let reader = offsets::reader(caller);
         let response = stream::once(async move {
             let pulled = match pull {
-                Ok(pull) => broker.pull.pull_as(pull, reader, format).await,
+                Ok(pull) => broker.pull.pull(pull, reader, format).await,
                 Err(error) => Err(error),
             };
             response(&broker, pulled, start)

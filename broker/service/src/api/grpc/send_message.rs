@@ -16,7 +16,7 @@ impl BrokerAdapter {
         let sent = self
             .broker
             .send
-            .send_from(caller.client_id.as_ref(), caller.language, request, caller.deadline)
+            .send(caller.client_id.as_ref(), caller.language, request, caller.deadline)
             .await;
         match sent {
             Ok(sent) => Ok(stored(sent)),

@@ -40,20 +40,10 @@ impl DeadLetterOps {
     }
 
     /// Moves up to `max` dead letters of a consumer group back into their queues; 0 means all
-    /// current ones. Each is redriven once, even by repeated or concurrent calls. Returns their
-    /// number.
+    /// current ones. Each is redriven once, even by repeated or concurrent calls. With `group_only`,
+    /// they are for that group alone. Returns their number, and the other consumer groups that
+    /// receive them.
     pub(crate) async fn redrive(
-        &self,
-        group: &ConsumerGroup,
-        max: u64,
-        deadline: Instant,
-    ) -> Result<u64, Error> {
-        Ok(self.redrive_to(group, false, max, deadline).await?.0)
-    }
-
-    /// Like [`Self::redrive`]; with `group_only`, for that group alone. Also returns the other
-    /// consumer groups that receive the messages.
-    pub(crate) async fn redrive_to(
         &self,
         group: &ConsumerGroup,
         group_only: bool,

@@ -37,15 +37,6 @@ impl OffsetOps {
     pub(crate) async fn commit_offset(
         &self,
         commit: CommitOffset,
-        deadline: Instant,
-    ) -> Result<QueueOffset, Error> {
-        self.commit_as_reader(commit, &Reader::default(), deadline).await
-    }
-
-    /// Like [`Self::commit_offset`], for a gRPC client.
-    pub(crate) async fn commit_as_reader(
-        &self,
-        commit: CommitOffset,
         reader: &Reader,
         deadline: Instant,
     ) -> Result<QueueOffset, Error> {

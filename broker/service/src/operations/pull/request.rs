@@ -69,11 +69,7 @@ impl PullOps {
     /// Waits for messages at or after an offset, and reads them. Linearizable on the leader. A
     /// follower that may serve reads returns what it has applied, and defers to the leader for what
     /// it cannot know. Changes no state, except to record that a reset or a fork was followed.
-    pub(crate) async fn pull(self: &Arc<Self>, pull: Pull) -> Result<Pulled, Error> {
-        self.pull_as(pull, Reader::default(), Format::Messages).await
-    }
-
-    pub(crate) async fn pull_as(
+    pub(crate) async fn pull(
         self: &Arc<Self>,
         pull: Pull,
         reader: Reader,

@@ -19,16 +19,6 @@ impl SendOps {
     pub(crate) async fn send(
         &self,
         client: Option<&ClientId>,
-        request: SendMessageRequest,
-        deadline: Instant,
-    ) -> Result<Vec<Sent>, Error> {
-        self.send_from(client, v2::Language::Unspecified, request, deadline).await
-    }
-
-    /// Like [`Self::send`], for a client whose library language is known.
-    pub(crate) async fn send_from(
-        &self,
-        client: Option<&ClientId>,
         language: v2::Language,
         request: SendMessageRequest,
         deadline: Instant,

@@ -46,7 +46,7 @@ impl DeliveryOps {
         if request.from_end {
             self.offsets.start_at_end(&poll.group, &poll.topic, deadline).await?;
         }
-        while let Some(pending_pop) = self.find_with(&poll, Skipped::of_classic_pop()).await? {
+        while let Some(pending_pop) = self.find(&poll, Skipped::of_classic_pop()).await? {
             let is_last = pending_pop.is_final_skip() && Instant::now() >= poll.wait_until;
             let messages = self.take_as(&poll, pending_pop, Body::AsSent).await?.messages;
             if !messages.is_empty() || is_last || !poll.has_time() {

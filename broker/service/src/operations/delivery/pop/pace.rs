@@ -76,7 +76,7 @@ impl DeliveryOps {
     ) -> Result<Option<PendingPop>, Error> {
         let mut skipped = Skipped::default();
         skipped.larger_batch = (asked > poll.batch && self.keeps_up(poll)).then_some(asked);
-        self.find_with(poll, skipped).await
+        self.find(poll, skipped).await
     }
 
     /// Notes the response to a call that has asked for a larger batch.

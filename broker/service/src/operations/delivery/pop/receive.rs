@@ -168,11 +168,7 @@ impl DeliveryOps {
 
     /// Waits for messages and proposes their delivery. Returns `None` if the polling time has
     /// elapsed. Cancel-safe: nothing is proposed if the future is dropped before it returns.
-    pub(crate) async fn find(&self, poll: &ReceiveRequest) -> Result<Option<PendingPop>, Error> {
-        self.find_with(poll, Skipped::default()).await
-    }
-
-    pub(super) async fn find_with(
+    pub(super) async fn find(
         &self,
         poll: &ReceiveRequest,
         mut skipped: Skipped,
