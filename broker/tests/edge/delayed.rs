@@ -188,14 +188,14 @@ async fn what_an_outage_left_behind_comes_in_order_and_no_faster_than_allowed() 
     let topic = "t".parse().unwrap();
     let queue = proto::QueueId(0);
     let fired = eventually("all have fired", || async {
-        let (_, entries) = view.queue_page(&topic, queue, proto::QueueOffset(0), 2000).unwrap();
+        let (_, entries) = view.queue_entries(&topic, queue, proto::QueueOffset(0), 2000).unwrap();
         (entries.len() as u64 == COUNT).then_some(entries)
     })
     .await;
     let mut expected: Vec<u64> = (0..COUNT).collect();
     expected.sort_by_key(|n| (due(*n), *n));
     let number = |entry: &broker_state::machine::QueueEntry| -> u64 {
-        let body = view.message(entry.position, entry.len).unwrap().body;
+        let body = view.decode_message(entry.position, entry.len).unwrap().body;
         str::from_utf8(&body).unwrap().parse().unwrap()
     };
     assert_eq!(fired.iter().map(number).collect::<Vec<_>>(), expected);

@@ -59,11 +59,7 @@ impl View {
     }
 
     /// Reads and decodes the message at a log position.
-    pub(crate) fn decode_message(
-        &self,
-        position: LogOffset,
-        len: u32,
-    ) -> Result<v2::Message, Error> {
+    pub fn decode_message(&self, position: LogOffset, len: u32) -> Result<v2::Message, Error> {
         let bytes = self.read_bytes(position, len)?;
         v2::Message::decode(bytes).map_err(|error| Error::unreadable(position, len, &error))
     }

@@ -68,7 +68,7 @@ impl View {
 
     /// The range of offsets that a queue holds, and up to `most` entries starting at `from`. They may
     /// end early; see [`scan_queue`].
-    pub(crate) fn queue_entries(
+    pub fn queue_entries(
         &self,
         topic: &Topic,
         queue: QueueId,
