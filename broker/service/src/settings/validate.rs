@@ -6,6 +6,7 @@ use gateway_core::server_config;
 use proto::{BrokerName, address::check_address, limits::AUTO_RENEW_INVISIBLE};
 
 use super::{Config, ConfigError, Size};
+use crate::machine::base::level::FLOOR;
 
 /// With fewer heartbeats per election timeout, one lost packet causes an election.
 const HEARTBEATS_PER_ELECTION: u32 = 2;
@@ -41,6 +42,10 @@ impl Config {
                 let why = "fault injection is for tests; this is a release build";
                 return Err(invalid(key, &pretended.to_string(), why.to_owned()));
             }
+        }
+        if (1..FLOOR).contains(&self.fault.level) {
+            let why = format!("no broker group serves below feature level {FLOOR}");
+            return Err(invalid("fault.level", &self.fault.level.to_string(), why));
         }
         if !self.fault.time_shift.is_empty() && !commitlog::FAULT_INJECTION {
             let why = "fault injection is for tests; this is a release build";
