@@ -12,12 +12,16 @@ use crate::{operations::Broker, operations::catalog::member};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Publishes changes of the group and its topics to the directory. Runs until dropped.
-pub async fn publish_group(broker: Arc<Broker>, cluster: String, directory: Arc<RemoteDirectory>) {
+pub(crate) async fn publish_group(
+    broker: Arc<Broker>,
+    cluster: String,
+    directory: Arc<RemoteDirectory>,
+) {
     let mut role = broker.role();
     let mut topics = broker.view().topics_changed();
     let mut feed = RouteFeed::default();
     loop {
-        let status = broker.replica.group.status();
+        let status = broker.replica.status();
         // A node that is not a member yet knows less about the group than any other source.
         if !status.waits_to_be_added {
             directory.observe_group(group_view(&broker, &cluster, &status));

@@ -8,9 +8,9 @@ use super::{
     load,
 };
 
-pub const KEY: &str = "namesrv";
+pub(crate) const KEY: &str = "namesrv";
 /// The replicated record of the addresses that an override of [`KEY`] replaces. It is no setting.
-pub const REPLACED_KEY: &str = "namesrv.replaced";
+pub(crate) const REPLACED_KEY: &str = "namesrv.replaced";
 
 /// A value of `namesrv`, and its origin as `getBrokerConfig` shows it.
 #[derive(Debug, Clone)]
@@ -40,7 +40,6 @@ impl fmt::Debug for Sources {
 
 impl EffectiveConfig {
     /// The list that the node was started with.
-    #[doc(hidden)]
     pub fn name_servers(&self) -> NameServerList {
         let origin = self.origins.get(KEY).map_or(DEFAULT, String::as_str);
         NameServerList { addresses: self.config.namesrv.0.clone(), origin: origin.to_owned() }
@@ -51,7 +50,6 @@ impl EffectiveConfig {
     ///
     /// # Errors
     /// The file cannot be read, or a setting is invalid.
-    #[doc(hidden)]
     pub fn read_name_servers(&self) -> Result<Option<NameServerList>, ConfigError> {
         let Some(sources) = &self.sources else { return Ok(None) };
         if !sources.args.config.as_deref().is_some_and(Path::is_file) {

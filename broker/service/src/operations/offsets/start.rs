@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::classic::Consumer;
 use proto::classic::commit::Rewind;
-use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, Topic, queues};
+use proto::{ConsumerGroup, Queue, QueueOffset, Timestamp, Topic};
 
 use super::OffsetOps;
 use crate::machine::{CommitOffset, Subscribe};
@@ -116,9 +116,6 @@ impl OffsetOps {
         topic: &Topic,
         deadline: Instant,
     ) -> Result<(), Error> {
-        if self.view.level() < queues::LEVEL {
-            return Ok(());
-        }
         // After every message that is stored already, also one of this millisecond.
         let since = self.view.now().max(Timestamp(self.view.log_time().0 + 1));
         let subscribe = Subscribe { group: group.clone(), topic: topic.clone(), since };

@@ -69,11 +69,7 @@ impl PullOps {
     /// Waits for messages at or after an offset, and reads them. Linearizable on the leader. A
     /// follower that may serve reads returns what it has applied, and defers to the leader for what
     /// it cannot know. Changes no state, except to record that a reset or a fork was followed.
-    pub(crate) async fn pull(self: &Arc<Self>, pull: Pull) -> Result<Pulled, Error> {
-        self.pull_as(pull, Reader::default(), Format::Messages).await
-    }
-
-    pub(crate) async fn pull_as(
+    pub(crate) async fn pull(
         self: &Arc<Self>,
         pull: Pull,
         reader: Reader,
@@ -358,7 +354,7 @@ impl Pulled {
 
 /// The polling time of a pull: the requested one, or else the time to the deadline less the
 /// client's reserve; never beyond the deadline. Unlike a receive call, a pull may request no wait.
-pub fn pulling_time(asked: Option<Duration>, left: Duration) -> Duration {
+pub(crate) fn pulling_time(asked: Option<Duration>, left: Duration) -> Duration {
     asked
         .unwrap_or_else(|| left.saturating_sub(CLIENT_RESERVE))
         .min(limits::LONG_POLL_MAX)

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use proto::ErrorChain;
 use proto::remoting::retrying_group;
-use proto::{ConsumerGroup, Timestamp, Topic, queues};
+use proto::{ConsumerGroup, Timestamp, Topic};
 use tracing::{debug, info};
 
 use super::RetentionOps;
@@ -54,9 +54,6 @@ impl Orphans {
 
 /// The orphans that no connected client uses.
 async fn find(ops: &RetentionOps, topics: &[TopicLimits]) -> Vec<Topic> {
-    if ops.view.level() < queues::LEVEL {
-        return Vec::new();
-    }
     let mut found = Vec::new();
     for TopicLimits { topic, .. } in topics {
         tokio::task::consume_budget().await;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use proto::Filter;
 
-use crate::machine::rollouts::{FilterStatus, PutFilters, RecordedFilter};
+use crate::machine::rollouts::{FilterList, FilterStatus, RecordedFilter};
 
 /// The grace period of a filter that nothing needs to wait for. A classic member that has reconnected
 /// is unknown until its next heartbeat, for up to 30 s. Its pulls are safe only in a rollout.
@@ -34,8 +34,6 @@ pub(super) struct Observation {
     /// The whole consumer group is down, so nothing shows which version will come back.
     pub(super) is_paused: bool,
     pub(super) is_ordered: bool,
-    /// Whether the feature level has [`FilterStatus::Departed`].
-    pub(super) marks_departures: bool,
     pub(super) full_grace: Duration,
     pub(super) now: Instant,
 }
@@ -147,11 +145,7 @@ impl Roster {
 
         let has_departed = tracked.presence == Presence::Left
             && tracked.absent_since.is_some_and(|since| since + DEPARTURE_TIME <= observation.now);
-        if has_departed && observation.marks_departures {
-            FilterStatus::Departed
-        } else {
-            known.status
-        }
+        if has_departed { FilterStatus::Departed } else { known.status }
     }
 
     fn find(&self, filter: &Filter) -> Option<&Tracked> {
@@ -210,13 +204,13 @@ impl Tracked {
 
 /// Retires older filters without members early, since a full list counts as wanting every message.
 fn make_room(list: &mut Vec<RecordedFilter>, observation: &Observation) {
-    while list.len() >= PutFilters::MAX_FILTERS {
+    while list.len() >= FilterList::MAX_FILTERS {
         let mut older = list[..list.len() - 1].iter();
         let absent = older.position(|known| observation.members_of(&known.filter).is_none());
         let Some(index) = absent else { break };
         list.remove(index);
     }
-    list.truncate(PutFilters::MAX_FILTERS);
+    list.truncate(FilterList::MAX_FILTERS);
 }
 
 /// Whether `wider` is known to match every message that `filter` matches.

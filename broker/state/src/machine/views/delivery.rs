@@ -187,7 +187,6 @@ impl State {
     }
 
     /// The last delivery of a message that is not acknowledged, and its client.
-    #[doc(hidden)]
     pub fn held_delivery(
         &self,
         group: &ConsumerGroup,
@@ -201,7 +200,6 @@ impl State {
     }
 
     /// [`State::due`] for a pop: without lite topics, and without queues beyond the read count.
-    #[doc(hidden)]
     pub fn due_in_served(
         &self,
         group: &ConsumerGroup,
@@ -220,7 +218,6 @@ impl State {
     }
 
     /// Like [`State::due_in_served`], but the highest queue first.
-    #[doc(hidden)]
     pub fn due_by_priority(
         &self,
         group: &ConsumerGroup,
@@ -236,7 +233,6 @@ impl State {
     }
 
     /// [`State::next_due`] for a pop.
-    #[doc(hidden)]
     pub fn next_due_in_served(&self, group: &ConsumerGroup, topic: &Topic) -> Option<Timestamp> {
         let (group, topic) = self.ids(group, topic)?;
         let served = self.catalog.topics.get(topic).served();
@@ -302,19 +298,6 @@ impl State {
         subscription.in_flight.replayable(attempt_id, slot).next().is_some()
     }
 
-    /// Every consumer group and topic with a delivery that has expired at `now`.
-    pub fn all_due(&self, now: Timestamp) -> impl Iterator<Item = (&ConsumerGroup, &Topic)> {
-        self.subscriptions.due(now).map(|((group, topic), _)| {
-            (self.catalog.groups.name(group), self.catalog.topics.get(topic).name())
-        })
-    }
-
-    /// The earliest deadline of any in-flight delivery.
-    #[must_use]
-    pub fn earliest_due(&self) -> Option<Timestamp> {
-        self.subscriptions.next_due()
-    }
-
     /// Up to `limit` clients and queues with auto-renewed deliveries that expire at or before
     /// `until`. Each needs a `Renew` if its client is alive. Unconfirmed deliveries are left out:
     /// `trusted_since` returns the time from which a client's receive responses are known to have
@@ -335,7 +318,6 @@ impl State {
     }
 
     /// The [`State::renewal_candidates`] of one consumer group.
-    #[doc(hidden)]
     pub fn renewals_of(
         &self,
         group: &ConsumerGroup,
