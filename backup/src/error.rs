@@ -6,7 +6,6 @@ use proto::ErrorChain;
 
 /// Why an operation on a backup failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The request cannot be met as it is.
     #[error("{0}")]

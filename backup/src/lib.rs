@@ -15,12 +15,6 @@ mod store;
 mod time;
 mod upload;
 
-/// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::store::{list_objects, put_standard, url::canonical_url};
-}
-
 pub use error::Error;
 pub use read::{
     backup::Backup,

@@ -14,7 +14,6 @@ use crate::reader::{Reader, purged};
 
 /// An entry without its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EntryInfo {
     pub log_id: LogId,
     pub stamp: u64,

@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::layout::{FRAME_HEADER, SEGMENT_HEADER};
 
 /// Segment sizes are multiples of this, and so of every page and sector size.
-pub const SEGMENT_UNIT: u64 = 4096;
+const SEGMENT_UNIT: u64 = 4096;
 /// Positions inside a segment fit 32 bits.
-pub const SEGMENT_SIZE_MAX: u64 = 2 << 30;
+const SEGMENT_SIZE_MAX: u64 = 2 << 30;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {

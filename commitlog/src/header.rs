@@ -10,7 +10,7 @@ use crate::position::{LogId, LogIndex, LogOffset, Term};
 
 pub(crate) const SEGMENT_HEADER_LEN: usize = 4096;
 /// Version of segments and frames.
-pub const FORMAT_VERSION: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 /// `RMQS` in file order.
 const SEGMENT_MAGIC: u32 = u32::from_le_bytes(*b"RMQS");

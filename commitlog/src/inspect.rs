@@ -13,9 +13,6 @@ use crate::position::{LogId, LogIndex, LogOffset};
 use crate::record::Kind;
 use crate::tail::Tail;
 
-#[doc(hidden)]
-pub use self::{EntryInfo as Listed, SegmentInfo as Found};
-
 /// One copy of the hard state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slot {

@@ -9,7 +9,7 @@ pub const SEGMENT_HEADER: u64 = 4096;
 pub const FRAME_HEADER: u64 = 64;
 
 /// Frames start at multiples of this.
-pub const FRAME_ALIGN: u64 = 8;
+pub(crate) const FRAME_ALIGN: u64 = 8;
 
 /// Offset of the first frame in the segment `base`.
 pub(crate) fn first_frame(base: LogOffset) -> LogOffset {

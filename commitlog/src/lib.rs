@@ -24,7 +24,6 @@ mod adopt;
 mod bug;
 mod cache;
 mod chunk;
-mod compat;
 mod config;
 mod cursor;
 mod disk;
@@ -67,18 +66,18 @@ mod writer;
 pub use adopt::{adopt_segment, set_group};
 pub use bug::{Bug, FAULT_INJECTION};
 pub use chunk::{ChunkVerifier, EntryInfo};
-pub use compat::*;
-pub use config::{Config, Flush, InvalidConfig, SEGMENT_SIZE_MAX, SEGMENT_UNIT};
+pub use config::{Config, Flush, InvalidConfig};
 pub use disk::{DirLock, Disk, DiskFile};
 pub use error::{Check, Error};
 pub use fault_disk::{DiskFault, FaultDisk};
 pub use file_disk::FileDisk;
 pub use hard_state::VOTE_LEN;
-pub use header::{FORMAT_VERSION, incoming_name, segment_name};
+pub use header::{incoming_name, segment_name};
 pub use identity::{BootId, GroupId, Identity};
 pub use job::{Done, Replacement};
-pub use layout::{FRAME_ALIGN, FRAME_HEADER, SEGMENT_HEADER};
+pub use layout::{FRAME_HEADER, SEGMENT_HEADER};
 pub use log::{CommitLog, Removable};
+pub use mmap::release_program_pages;
 pub use open::{Recovered, TornTail};
 pub use pin::Pin;
 pub use ranges::{CheckedRange, ReadMode};
@@ -91,9 +90,3 @@ pub use shared::{State, SyncStats};
 pub use sim::{Fault, Loss, SimDisk};
 pub use verify::{Extent, SegmentLinks, check_segment};
 pub use writer::{ManualWriter, Writer};
-
-/// For the workspace's own crates.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::mmap::release_program_pages;
-}

@@ -40,7 +40,6 @@ impl CheckedRange {
 
 /// Whether a read may wait for the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ReadMode {
     Blocking,
     /// Reads only the log's cached tail and the page cache.

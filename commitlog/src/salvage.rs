@@ -18,7 +18,6 @@ use crate::record::Kind;
 
 /// Bytes to write into a hole.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Patch {
     pub offset: LogOffset,
     pub header: Vec<u8>,
@@ -28,7 +27,6 @@ pub struct Patch {
 
 /// The result of a [`Salvage`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Salvaged {
     pub patches: Vec<Patch>,
     /// The holes that held entries.

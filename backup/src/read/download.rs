@@ -35,7 +35,6 @@ const CORRECTED: &str = "one flipped bit was corrected";
 
 /// Selects a restore point; by default the latest.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct DownloadOptions {
     /// Leaves out the entries after this time.
     pub until: Option<Timestamp>,
@@ -45,7 +44,6 @@ pub struct DownloadOptions {
 
 /// A downloaded restore point.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Downloaded {
     /// Lists the files. `taken_at_ms` is the time of the last entry.
     pub manifest: Manifest,
@@ -57,7 +55,6 @@ pub struct Downloaded {
 
 /// The disk space of a download, in bytes.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct DownloadSize {
     /// Of the state files that are still to come.
     pub state: u64,

@@ -21,7 +21,6 @@ use crate::{
 
 /// The result of a verification.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Verified {
     /// Log chunks, segments and parts of state files.
     pub objects: u64,

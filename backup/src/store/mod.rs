@@ -130,7 +130,7 @@ impl Store {
         kind: Kind,
         message: &impl Message,
     ) -> Result<(), Error> {
-        put_standard(self, name, kind.encode(message).into()).await
+        self.put_standard(name, kind.encode(message).into()).await
     }
 
     pub(crate) async fn get_message<M: Message + Default>(
@@ -246,8 +246,14 @@ impl Store {
         Ok(())
     }
 
+    /// Stores a small object that is overwritten often. Other storage classes bill a minimum time
+    /// for each version, so it gets the standard one.
+    pub async fn put_standard(&self, name: &str, data: Bytes) -> Result<(), Error> {
+        Store { storage_class: None, ..self.clone() }.put_bytes(name, data).await
+    }
+
     /// The names, `dir` included, and sizes of the objects in `dir`, in any order.
-    pub(crate) fn list<'a>(&'a self, dir: &'a str) -> BoxStream<'a, Result<(String, u64), Error>> {
+    pub fn list<'a>(&'a self, dir: &'a str) -> BoxStream<'a, Result<(String, u64), Error>> {
         let objects = self.client.bounded_stream(self.client.objects.list(Some(&self.key(dir))));
         objects
             .map_ok(move |object| {
@@ -312,20 +318,6 @@ impl Store {
     fn failed(&self, action: &'static str, name: &str, error: &object_store::Error) -> Error {
         Error::Store { action, url: self.url(name), reason: reason(error) }
     }
-}
-
-/// Stores a small object that is overwritten often. Other storage classes bill a minimum time for
-/// each version, so it gets the standard one.
-pub async fn put_standard(store: &Store, name: &str, data: Bytes) -> Result<(), Error> {
-    Store { storage_class: None, ..store.clone() }.put_bytes(name, data).await
-}
-
-/// The names, `dir` included, and sizes of the objects in `dir`, in any order.
-pub fn list_objects<'a>(
-    store: &'a Store,
-    dir: &'a str,
-) -> BoxStream<'a, Result<(String, u64), Error>> {
-    store.list(dir)
 }
 
 /// The store's own error code and message, if it sent them.

@@ -72,6 +72,19 @@ impl StoreUrl {
     pub(super) fn option(&self, name: &str) -> Option<&str> {
         self.options.get(name).map(String::as_str)
     }
+
+    /// The text in one notation, so that equal URLs have equal texts.
+    pub fn canonical(&self) -> String {
+        let scheme = if self.bucket.is_some() { "s3" } else { "file" };
+        let location =
+            format!("{scheme}://{}/{}", self.bucket.as_deref().unwrap_or_default(), self.prefix);
+        let options = self
+            .options
+            .iter()
+            .map(|(name, value)| format!("{name}={}", value.trim_end_matches('/')));
+        let options = Vec::from_iter(options).join("&");
+        if options.is_empty() { location } else { format!("{location}?{options}") }
+    }
 }
 
 impl FromStr for StoreUrl {
@@ -118,17 +131,6 @@ impl FromStr for StoreUrl {
         }
         Ok(url)
     }
-}
-
-/// The text of `url` in one notation, so that equal URLs have equal texts.
-pub fn canonical_url(url: &StoreUrl) -> String {
-    let scheme = if url.bucket.is_some() { "s3" } else { "file" };
-    let location =
-        format!("{scheme}://{}/{}", url.bucket.as_deref().unwrap_or_default(), url.prefix);
-    let options =
-        url.options.iter().map(|(name, value)| format!("{name}={}", value.trim_end_matches('/')));
-    let options = Vec::from_iter(options).join("&");
-    if options.is_empty() { location } else { format!("{location}?{options}") }
 }
 
 pub(super) fn parse_endpoint(text: &str) -> Result<Url, String> {

@@ -39,17 +39,11 @@ pub trait Replica: Send + Sync + 'static {
     /// Creates a snapshot of the applied state, and verifies it.
     fn snapshot(&self) -> BoxFuture<'_, Result<Box<dyn Snapshot>, ReplicaError>>;
     /// The Raft addresses of the members.
-    fn members(&self) -> Vec<String> {
-        Vec::new()
-    }
+    fn members(&self) -> Vec<String>;
     /// The log time at which the broker group first ran after its last restore.
-    fn restored_at(&self) -> Option<Timestamp> {
-        None
-    }
+    fn restored_at(&self) -> Option<Timestamp>;
     /// Whether the broker group was restored, and has stored no message since.
-    fn is_unused(&self) -> bool {
-        false
-    }
+    fn is_unused(&self) -> bool;
 }
 
 /// A snapshot, whose files stay until it is dropped.

@@ -19,7 +19,6 @@ use crate::{
 
 /// When and how fast to upload.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Schedule {
     /// Maximum time between uploads of the log's tail.
     pub interval: Duration,
@@ -29,12 +28,6 @@ pub struct Schedule {
     pub keep: Duration,
     /// Bytes per second of everything but the tail.
     pub rate: u64,
-}
-
-impl Schedule {
-    pub fn new(interval: Duration, snapshot_interval: Duration, keep: Duration, rate: u64) -> Self {
-        Schedule { interval, snapshot_interval, keep, rate }
-    }
 }
 
 /// A [`Replica`] whose blocking calls run on other threads.
