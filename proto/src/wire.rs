@@ -8,6 +8,12 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
+/// The oldest release that a replica accepts as a peer.
+pub const MIN_PEER_RELEASE: &str = "0.1.5";
+/// The feature level of [`MIN_PEER_RELEASE`]. The releases before it speak the same wire version, so
+/// only the level tells them apart.
+pub const MIN_PEER_LEVEL: u32 = 11;
+
 /// The range of wire versions that a process supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Versions {

@@ -61,7 +61,8 @@ pub struct Config {
     /// Whether leadership is transferred to this node once it has caught up. Default false.
     pub preferred_leader: bool,
     /// The highest feature level that this node's state machine supports; see
-    /// [`Group::feature_level`](crate::Group::feature_level). Default 1.
+    /// [`Group::feature_level`](crate::Group::feature_level). Default: that of this release. Below
+    /// [`proto::wire::MIN_PEER_LEVEL`] the node acts like an old release, and refuses no peer.
     pub feature_level: u32,
     /// Reports why startup is blocked, until [`Group::start`](crate::Group::start) returns.
     pub startup: Startup,
@@ -98,7 +99,7 @@ impl Config {
             platform: Arc::new(System),
             disk_fault: None,
             preferred_leader: false,
-            feature_level: 1,
+            feature_level: proto::build_info::FEATURE_LEVEL,
             startup: Startup::default(),
             timing: Timing::default(),
             limits: Limits::default(),

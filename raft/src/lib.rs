@@ -38,7 +38,6 @@ mod backup;
 mod blocking;
 mod bootstrap;
 mod clock;
-mod compat;
 mod config;
 pub mod connections;
 mod consensus;
@@ -58,35 +57,17 @@ mod snapshot;
 mod standby;
 mod state_machine;
 
-/// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::backup::from_commands::{CommandLog, stage_commands};
-    pub use crate::bootstrap::node_id::join_as_standby;
-    pub use crate::clock::shift_log_time;
-    pub use crate::replica::group::{convert_outcomes, received_snapshot_chunks};
-    pub use crate::replica::sends::{has_many_sends, propose_sends};
-    pub use crate::runtimes::with_send_runtime;
-    pub use crate::standby::handle::{Regions, StoredRegions};
-    pub use crate::standby::loss::MessageCount;
-    pub use crate::standby::lost::LostEntries;
-    pub use crate::state_machine::Sends;
-
-    /// The target of the library's log. It logs an error for each call that a planned stop cuts off.
-    pub const CONSENSUS_LIBRARY: &str = "openraft";
-}
-
 pub use commitlog::position::{LogId, LogIndex, LogOffset, Term};
 pub use commitlog::{BootId, DiskFault, GroupId};
 
+pub use backup::from_commands::{CommandLog, stage_commands};
 pub use backup::replay::replay_restored;
 pub use backup::restore::{RestoreError, RestoreStep, RestoreSummary};
 pub use backup::snapshot_files::SnapshotFiles;
 pub use backup::staged::{StagedRestore, restore};
 pub use backup::{Backup, BackupContents, BackupError, BackupOptions, BackupTarget};
-pub use bootstrap::node_id::{bootstrap_node_id, founder_id, resolve_node_id};
+pub use bootstrap::node_id::{bootstrap_node_id, founder_id, join_as_standby, resolve_node_id};
 pub use clock::LogClock;
-pub use compat::*;
 pub use config::{Config, Flush, Limits, Secret, Timing};
 pub use error::{Error, ProposeError, Refusal};
 pub use leadership::drain::DrainError;
@@ -97,6 +78,7 @@ pub use membership::change::{
     WaitingNode,
 };
 pub use membership::node::{DiskSpace, Member, NodeId, Role, RoleKind};
+pub use network::releases::Incompatibility;
 pub use platform::{Platform, Port};
 pub use read::barrier::ReadTicket;
 pub use replica::empty::EmptyNode;
@@ -108,7 +90,13 @@ pub use replica::status::Status;
 pub use runtimes::Runtimes;
 pub use snapshot::Error as SnapshotError;
 pub use snapshot::progress::SnapshotProgress;
+pub use standby::handle::{Regions, StoredRegions};
+pub use standby::loss::MessageCount;
+pub use standby::lost::LostEntries;
 pub use state_machine::{
     Applied, ApplyError, Checkpoint, CheckpointError, Command, DiskSpaceCheck, Entry, Payload,
-    Scrub, StateMachine,
+    Scrub, Sends, StateMachine,
 };
+
+/// The target of openraft's log. It logs an error for each call that a planned stop cuts off.
+pub const CONSENSUS_LIBRARY: &str = "openraft";

@@ -41,10 +41,8 @@ pub trait Platform: Debug + Send + Sync + 'static {
     /// Opens a connection to a peer, secured like a [`Platform::channel`].
     ///
     /// # Errors
-    /// Any network error. By default `Unsupported`, and the node then uses only channels.
-    fn connect<'a>(&'a self, _addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
-        async { Err(io::ErrorKind::Unsupported.into()) }.boxed()
-    }
+    /// Any network error.
+    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Connection>>>;
 
     /// Waits, within a bound, for the first lookup of the name in `addr`, so that timeouts need
     /// not include it. By default there is no lookup.
@@ -85,23 +83,14 @@ pub trait Platform: Debug + Send + Sync + 'static {
 
 /// A bound listen address.
 pub trait Port: Send {
-    /// Serves `calls` until `stop` resolves, then lets the connections close.
+    /// Serves `calls` until `stop` resolves, then lets the connections close. They must pass through
+    /// [`FrameAcceptor::divert`] first.
     fn serve(
         self: Box<Self>,
         calls: Router,
+        frames: FrameAcceptor,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), TransportError>>;
-
-    /// Like [`Port::serve`], with the connections passed through [`FrameAcceptor::divert`]. By
-    /// default they are not, and peers fall back to gRPC.
-    fn serve_with_frames(
-        self: Box<Self>,
-        calls: Router,
-        _frames: FrameAcceptor,
-        stop: BoxFuture<'static, ()>,
-    ) -> BoxFuture<'static, Result<(), TransportError>> {
-        self.serve(calls, stop)
-    }
 }
 
 /// The operating system.
@@ -157,14 +146,6 @@ impl Platform for System {
 
 impl Port for TcpListener {
     fn serve(
-        self: Box<Self>,
-        calls: Router,
-        stop: BoxFuture<'static, ()>,
-    ) -> BoxFuture<'static, Result<(), TransportError>> {
-        self.serve_with_frames(calls, FrameAcceptor::default(), stop)
-    }
-
-    fn serve_with_frames(
         self: Box<Self>,
         calls: Router,
         frames: FrameAcceptor,

@@ -29,6 +29,13 @@ impl Runtimes {
         Runtimes { apply: Some(apply), ..self }
     }
 
+    /// Has the leader encrypt and write large entries to its followers on `send`. Shut it down after
+    /// `core`.
+    #[must_use]
+    pub fn with_send(self, send: Handle) -> Runtimes {
+        Runtimes { send: Some(send), ..self }
+    }
+
     /// Everything on the caller's runtime.
     ///
     /// # Panics
@@ -36,13 +43,6 @@ impl Runtimes {
     pub fn current() -> Runtimes {
         Runtimes::new(Handle::current(), Handle::current())
     }
-}
-
-/// Has the leader encrypt and write large entries to its followers on `send`. Shut it down after
-/// `core`.
-#[must_use]
-pub fn with_send_runtime(runtimes: Runtimes, send: Handle) -> Runtimes {
-    Runtimes { send: Some(send), ..runtimes }
 }
 
 /// Runs `work`, and so the tasks that it spawns, on `runtime`. Dropping the future cancels it.

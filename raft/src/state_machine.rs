@@ -31,9 +31,8 @@ pub trait StateMachine: Send + Sync + 'static {
         LogOffset(0)
     }
 
-    /// What producers have stored. `None` until every member supports feature level 10, whose
-    /// additions to the membership depend on this too.
-    #[doc(hidden)]
+    /// What producers have stored. `None` while the state is below feature level 10, as old data is
+    /// until a leader has raised it. That level's additions to the membership depend on this too.
     fn sends(&self) -> Option<Sends> {
         None
     }

@@ -27,8 +27,6 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between log lines of a waiting node.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// How a leader of an older release refuses a node that has no id.
-const NO_ID_ASSIGNMENT: &str = "node id 0 was used before";
 
 /// Joins this node to the group of its seeds.
 pub(crate) struct Joiner {
@@ -159,6 +157,15 @@ impl JoinClient {
 
     async fn try_member(&self, addr: &str) -> Result<JoinReply, tonic::Status> {
         let link = self.links.to_address(addr);
+        let wrong_secret = || Refusal::WrongSecretToJoin { addr: addr.to_owned() };
+        // An old leader must not get the request, since it may add this node at once.
+        match link.check_release().await {
+            Err(status) if is_auth_error(status.code()) => {
+                return Ok(JoinReply::Refused(wrong_secret()));
+            }
+            checked => checked?,
+        }
+
         let nonce = auth::nonce();
         let mut from = self.local.introduction();
         let mut join_as = self.join_as;
@@ -173,7 +180,6 @@ impl JoinClient {
             nonce: bytes::Bytes::copy_from_slice(&nonce),
             segment_size: self.segment_size,
         };
-        let wrong_secret = || Refusal::WrongSecretToJoin { addr: addr.to_owned() };
         let result = match join_as {
             JoinAs::Learner => link.control().join(link.request(Method::Join, message)).await,
             JoinAs::Standby => {
@@ -182,11 +188,6 @@ impl JoinClient {
         };
         let response = match result {
             Ok(response) => response.into_inner(),
-            Err(status) if status.code() == Code::Unimplemented => {
-                return Err(tonic::Status::unimplemented(
-                    "its release has no standbys; upgrade it",
-                ));
-            }
             Err(status) if is_auth_error(status.code()) => {
                 return Ok(JoinReply::Refused(wrong_secret()));
             }
@@ -194,11 +195,6 @@ impl JoinClient {
         };
         if !self.credentials.is_valid_token(NodeId(response.node_id), &nonce, &response.proof) {
             return Ok(JoinReply::Refused(wrong_secret()));
-        }
-        if response.refused.starts_with(NO_ID_ASSIGNMENT) {
-            return Err(tonic::Status::unimplemented(
-                "its release assigns no node ids; upgrade it",
-            ));
         }
         if !response.refused.is_empty() {
             let addr = addr.to_owned();

@@ -14,7 +14,7 @@ use super::join::{JoinClient, JoinOutcome, RETRY_INTERVAL, log_periodically};
 use crate::membership::change::join_handler::JoinAs;
 use crate::membership::members_file;
 use crate::network::auth::Credentials;
-use crate::network::hello::{HelloReply, hello};
+use crate::network::hello::{HelloReply, hello_anonymously};
 use crate::network::links::Links;
 use crate::replica::local::LocalNode;
 use crate::{Config, Error, NodeId, Refusal};
@@ -178,7 +178,8 @@ async fn peers_with_data(config: &Config) -> Vec<HelloReply> {
         .collect()
 }
 
-/// The peers of this broker name that respond, by their address.
+/// The peers of this broker name that respond, by their address. Those of an old release count too,
+/// because their data must prevent a bootstrap or a restore.
 pub(crate) async fn ask_peers(config: &Config) -> Vec<(String, HelloReply)> {
     let mut anonymous = config.clone();
     join_as(&mut anonymous, NodeId::UNASSIGNED);
@@ -186,7 +187,7 @@ pub(crate) async fn ask_peers(config: &Config) -> Vec<(String, HelloReply)> {
     let replies = client.seeds.iter().map(async |addr| {
         let link = client.links.to_address(addr);
         link.resolve().await;
-        let reply = timeout(HELLO_TIMEOUT, hello(&link, &client.local, &client.credentials)).await;
+        let reply = timeout(HELLO_TIMEOUT, hello_anonymously(&link)).await;
         Some((
             addr.clone(),
             reply.ok()?.ok().filter(|reply| reply.from.broker_name == config.broker_name)?,
@@ -231,7 +232,12 @@ fn client_of(config: &Config) -> JoinClient {
     let secret = config.secret.clone();
     let group = local.group.clone();
     let credentials = Credentials::new(config.node_id, &config.broker_name, secret, group);
-    let links = Links::new(credentials.clone(), config.platform.clone(), Handle::current());
+    let links = Links::new(
+        credentials.clone(),
+        local.releases.clone(),
+        config.platform.clone(),
+        Handle::current(),
+    );
     let seeds = config.join.clone();
     let segment_size = config.segment_size;
     JoinClient {

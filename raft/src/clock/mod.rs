@@ -23,12 +23,6 @@ const LARGE_SKEW: Duration = Duration::from_millis(500);
 /// Milliseconds that a test has added to group time.
 static SHIFT_MS: AtomicU64 = AtomicU64::new(0);
 
-/// Puts log time and retention ahead of the wall clock, in builds with fault injection. A jump of
-/// the wall clock itself would not age any message.
-pub fn shift_log_time(ahead: Duration) {
-    SHIFT_MS.store(millis(ahead), Ordering::Relaxed);
-}
-
 fn shifted(time: Timestamp) -> Timestamp {
     if commitlog::FAULT_INJECTION {
         Timestamp(time.0.saturating_add(SHIFT_MS.load(Ordering::Relaxed)))
@@ -61,6 +55,12 @@ impl Default for LogClock {
 }
 
 impl LogClock {
+    /// Puts log time and retention ahead of the wall clock in this whole process, in builds with
+    /// fault injection. A jump of the wall clock itself would not age any message.
+    pub fn shift(ahead: Duration) {
+        SHIFT_MS.store(millis(ahead), Ordering::Relaxed);
+    }
+
     /// The wall time that a quorum supports: this node's clock, unless that disagrees.
     pub fn wall(&self) -> Timestamp {
         let own = wall_now();

@@ -47,7 +47,7 @@ impl ClockMonitor {
             let peers = voters.iter().filter(|node| **node != self.local.node);
             let readings = Readings {
                 own: voters.contains(&self.local.node).then_some(own),
-                peers: peers.filter_map(|node| self.transfer.presence.clock(*node, own)).collect(),
+                peers: peers.filter_map(|node| self.transfer.presence.clock(*node)).collect(),
                 voters: voters.len(),
             };
             self.clock.update(&readings, Timestamp(self.log.last_stamp()));
@@ -83,7 +83,7 @@ impl ClockMonitor {
     /// A voter with a correct clock that can take over; `None` unless this node is the leader.
     fn successor(&self) -> Option<NodeId> {
         self.voters().into_iter().find(|node| {
-            let time = self.transfer.presence.clock(*node, wall_now());
+            let time = self.transfer.presence.clock(*node);
             time.is_some_and(|time| distance(time, self.clock.wall()) <= TOLERANCE)
                 && self.transfer.check_target(*node).is_ok()
         })

@@ -36,15 +36,18 @@ pub(crate) struct Diverted {
     pub(crate) runtime: Handle,
 }
 
-/// Takes the frame connections of a [`Port`](crate::Port). The default takes none.
-#[derive(Debug, Clone, Default)]
-pub struct FrameAcceptor(Option<(mpsc::UnboundedSender<Diverted>, Handle)>);
+/// Takes the frame connections of a [`Port`](crate::Port).
+#[derive(Debug, Clone)]
+pub struct FrameAcceptor {
+    server: mpsc::UnboundedSender<Diverted>,
+    core: Handle,
+}
 
 impl FrameAcceptor {
     /// Appends are served on `core`. The port's connection limit bounds the queue.
     pub(crate) fn new(core: Handle) -> (FrameAcceptor, mpsc::UnboundedReceiver<Diverted>) {
-        let (sender, receiver) = mpsc::unbounded_channel();
-        (FrameAcceptor(Some((sender, core))), receiver)
+        let (server, receiver) = mpsc::unbounded_channel();
+        (FrameAcceptor { server, core }, receiver)
     }
 
     /// Returns the connections of `incoming` that are for the gRPC server. `incoming` must limit
@@ -70,7 +73,8 @@ impl FrameAcceptor {
         let first = timeout(OPENING_TIMEOUT, io.read_u8()).await.ok()?.ok()?;
         let purpose =
             [Purpose::Append, Purpose::Probe].into_iter().find(|purpose| *purpose as u8 == first);
-        let (Some(purpose), Some((server, core))) = (purpose, self.0) else {
+        let FrameAcceptor { server, core } = self;
+        let Some(purpose) = purpose else {
             let (read, write) = tokio::io::split(io);
             let io = tokio::io::join(Cursor::new([first]).chain(read), write);
             return Some(Identified::new(Box::new(io), peer));

@@ -328,10 +328,12 @@ impl FailoverTask {
         let boot_id = lost.boot_id.unwrap_or(0);
         let message = rpc::WitnessRequest { leader: lost.node.0, boot_id, term: lost.term };
         let request = link.request(Method::Witness, message);
-        let mut client = link.control();
+        let call = async {
+            link.check_release().await?;
+            link.control().witness(request).await
+        };
         let round_trip = self.detector.presence.round_trip(node).unwrap_or_default();
-        let response =
-            timeout(REPORT_TIMEOUT + 2 * round_trip, client.witness(request)).await.ok()?.ok()?;
+        let response = timeout(REPORT_TIMEOUT + 2 * round_trip, call).await.ok()?.ok()?;
         let response = response.into_inner();
         let last_log_id = response.last_log_id.map(convert::to_log_id);
         let drained = self.detector.presence.is_drained(node);
@@ -489,7 +491,7 @@ mod tests {
         let about = |term| rpc::WitnessRequest { leader: 3, boot_id: BOOT, term };
         assert!(!detector.report(&about(4)).gone, "term 5 has a leader");
         assert!(detector.report(&about(6)).gone, "of a later one it knows nothing else");
-        assert!(detector.report(&about(0)).gone, "an older release does not tell");
+        assert!(detector.report(&about(0)).gone, "without a term, only the process counts");
     }
 
     #[test]

@@ -87,8 +87,11 @@ fn contradict(a: LogId, b: LogId) -> bool {
 }
 
 /// Tells an entry from others with its log id; `None` if it cannot be read.
-pub(crate) async fn fingerprint(log: commitlog::Reader, index: LogIndex) -> Option<String> {
-    let EntryInfo { log_id, stamp, body_crc, end, .. } =
+pub(crate) async fn fingerprint(
+    log: commitlog::Reader,
+    index: LogIndex,
+) -> Option<rpc::Fingerprint> {
+    let EntryInfo { log_id, stamp, body_crc, end } =
         run_blocking_log(move || log.entry_info(index)).await.ok()??;
-    Some(format!("{index} {} {stamp} {body_crc} {end}", log_id.term))
+    Some(rpc::Fingerprint { index: index.0, term: log_id.term.0, stamp, body_crc, end: end.0 })
 }

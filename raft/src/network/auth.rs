@@ -23,8 +23,8 @@ const BROKER: &str = "raftmq-broker";
 const GROUP: &str = "raftmq-group";
 const NONCE: &str = "raftmq-nonce";
 const CODE: &str = "raftmq-code";
-/// `OLDEST-NEWEST`, in requests and in version refusals. It is not signed, because older releases
-/// compute the signature without it; tampering can only cause a refusal.
+/// `OLDEST-NEWEST`, in requests and in version refusals. It is not signed: tampering can only
+/// cause a refusal.
 const WIRE: &str = "raftmq-wire";
 
 /// Bytes of randomness in a nonce.
@@ -127,6 +127,11 @@ impl Credentials {
         group: Arc<OnceLock<GroupId>>,
     ) -> Credentials {
         Credentials { node, broker_name: broker_name.into(), secret, group }
+    }
+
+    /// These credentials, for a request that does not name its sender.
+    pub(crate) fn anonymous(&self) -> Credentials {
+        Credentials { node: NodeId::UNASSIGNED, ..self.clone() }
     }
 
     /// Adds the authentication metadata to a request for `to`.
@@ -241,11 +246,9 @@ fn versions_text(versions: Versions) -> String {
     format!("{}-{}", versions.oldest(), versions.newest())
 }
 
-/// A release that sends no versions supports only version 1.
 #[allow(clippy::result_large_err, reason = "tonic's own error type")]
 fn versions_in(metadata: &MetadataMap) -> Result<Versions, Status> {
-    let Some(advertised) = metadata.get(WIRE) else { return Ok(Versions::advertised(1, 1)) };
-    let advertised = advertised.to_str().ok().and_then(|advertised| advertised.split_once('-'));
+    let advertised = metadata.get(WIRE).and_then(|value| value.to_str().ok()?.split_once('-'));
     let read = advertised.and_then(|(oldest, newest)| {
         Some(Versions::advertised(oldest.parse().ok()?, newest.parse().ok()?))
     });
@@ -263,7 +266,6 @@ fn refused(mismatch: Mismatch) -> Status {
 
 /// The version mismatch, from this node's side, if that is why a peer refused a request.
 pub(crate) fn mismatch(refusal: &Status) -> Option<Mismatch> {
-    refusal.metadata().get(WIRE)?;
     wire::supported().negotiate(versions_in(refusal.metadata()).ok()?).err()
 }
 
@@ -410,7 +412,7 @@ mod tests {
                 }
                 two.verify(request.metadata(), LOOPBACK, method)
             };
-            assert_eq!(call(None).unwrap(), NodeId(1), "the first release did not tell");
+            assert_eq!(call(None).unwrap_err().code(), Code::InvalidArgument);
             assert_eq!(call(Some("1-2")).unwrap(), NodeId(1));
             let refusal = call(Some("2-3")).unwrap_err();
             assert_eq!(refusal.code(), Code::FailedPrecondition);

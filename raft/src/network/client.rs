@@ -27,7 +27,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RPCTypes};
 use parking_lot::Mutex;
 use proto::ErrorChain;
-use proto::legacy::raft_metadata::PINNED;
+use proto::legacy::raft_metadata;
 use proto::raft_rpc as rpc;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
@@ -77,7 +77,7 @@ pub(crate) struct Factory {
     /// Snapshot transfer rate in bytes per second.
     pub(crate) snapshot_rate: u64,
     pub(crate) stats: Arc<MaintenanceCounters>,
-    /// See [`crate::runtimes::with_send_runtime`].
+    /// See [`crate::Runtimes::with_send`].
     pub(crate) send_runtime: Option<Handle>,
 }
 
@@ -193,7 +193,11 @@ impl Client {
         option: &RPCOption,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, RpcError> {
-        match timeout(option.hard_ttl(), call).await {
+        let checked = async {
+            self.link().check_release().await?;
+            call.await
+        };
+        match timeout(option.hard_ttl(), checked).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(self.failed(&status)),
             Err(_) => Err(self.timed_out(action, option.hard_ttl())),
@@ -316,7 +320,8 @@ impl Client {
         }
     }
 
-    /// Sends `requests` as frames if the peer accepts them, and otherwise over gRPC.
+    /// Sends `requests` as frames, or over gRPC if they are small. A peer that declines frames is
+    /// also called over gRPC, which reports its reason.
     fn send(
         &self,
         requests: impl Stream<Item = rpc::AppendRequest> + Send + 'static,
@@ -325,10 +330,12 @@ impl Client {
     ) -> BoxFuture<'_, Result<ResponseStream, Status>> {
         Box::pin(async move {
             let link = self.link();
+            link.check_release().await?;
+
             let frames =
                 if use_grpc { Ok(None) } else { FrameClient::open(&link, Purpose::Append).await };
             if let Some(frames) = frames.map_err(|error| Status::unavailable(error.to_string()))? {
-                // An older release cannot be pinged over frames.
+                // The `Watch` stream shows a lost peer sooner than the response timeout does.
                 let lost = self.shared.presence.clone().lost(self.target);
                 let runtime = self.shared.send_runtime.clone();
                 return Ok(frames.append(requests.boxed(), ping, runtime).take_until(lost).boxed());
@@ -489,12 +496,12 @@ impl NetTransferLeader<TypeConfig> for Client {
         message: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        let wire = convert::transfer_request(&message);
-        let mut request = self.link().request(Method::TransferLeader, wire);
         let next_term = message.from_leader().leader_id().term + 1;
-        if self.shared.pinned_term.load(Ordering::Relaxed) == next_term {
-            request.metadata_mut().insert(PINNED, 1.into());
-        }
+        let pinned = self.shared.pinned_term.load(Ordering::Relaxed) == next_term;
+        let wire = convert::transfer_request(&message, pinned);
+        let request =
+            raft_metadata::write_request(self.link().request(Method::TransferLeader, wire));
+
         let mut client = self.link().control();
         let call = client.transfer_leader(request);
         let response = self.call(RPCTypes::TransferLeader, &option, call).await?;

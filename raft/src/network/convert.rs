@@ -230,11 +230,13 @@ pub(crate) fn to_vote_response(
 
 pub(crate) fn transfer_request(
     request: &TransferLeaderRequest<TypeConfig>,
+    pinned: bool,
 ) -> rpc::TransferLeaderRequest {
     rpc::TransferLeaderRequest {
         from_leader: Some(vote(request.from_leader())),
         to: *request.to_node_id(),
         last_log_id: request.last_log_id().map(log_id),
+        pinned,
     }
 }
 

@@ -14,10 +14,12 @@ use proto::raft_rpc::raft_client::RaftClient;
 use proto::standby_rpc::regions_client::RegionsClient;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
-use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Status};
 
 use super::auth::{Credentials, Method};
+use super::hello::hello_anonymously;
+use super::releases::Releases;
 use super::{
     CONNECTION_WINDOW, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, STREAM_WINDOW,
     TRANSFER_KEEP_ALIVE_TIMEOUT,
@@ -38,7 +40,8 @@ pub(crate) struct Link {
     /// Entries.
     bulk: Channel,
     runtime: Handle,
-    credentials: Credentials,
+    pub(super) credentials: Credentials,
+    releases: Arc<Releases>,
     platform: Arc<dyn Platform>,
 }
 
@@ -53,6 +56,7 @@ impl Link {
             bulk: channel(),
             runtime: links.runtime.clone(),
             credentials: links.credentials.clone(),
+            releases: links.releases.clone(),
             platform: links.platform.clone(),
         }
     }
@@ -86,8 +90,17 @@ impl Link {
         client(self.platform.channel(&endpoint))
     }
 
-    /// Whether the peer responds; the caller bounds the wait. `Witness` is a call without effect
-    /// that every release has.
+    /// Must precede every call that asks for a vote, or moves entries or snapshots. Sends nothing
+    /// if the peer is known to be recent enough; otherwise the caller bounds the wait.
+    pub(crate) async fn check_release(&self) -> Result<(), Status> {
+        if self.releases.is_accepted(self.node) {
+            return Ok(());
+        }
+        let reply = Box::pin(hello_anonymously(self)).await?;
+        self.releases.check(&reply.from)
+    }
+
+    /// Whether the peer responds; the caller bounds the wait. `Witness` is a call without effect.
     pub(crate) async fn ping(&self) -> bool {
         self.control()
             .witness(self.request(Method::Witness, WitnessRequest::default()))
@@ -128,6 +141,7 @@ fn endpoint(addr: &str) -> Endpoint {
 #[derive(Debug)]
 pub(crate) struct Links {
     credentials: Credentials,
+    releases: Arc<Releases>,
     platform: Arc<dyn Platform>,
     /// Runs the channels, whichever task opens them.
     runtime: Handle,
@@ -137,10 +151,11 @@ pub(crate) struct Links {
 impl Links {
     pub(crate) fn new(
         credentials: Credentials,
+        releases: Arc<Releases>,
         platform: Arc<dyn Platform>,
         runtime: Handle,
     ) -> Links {
-        Links { credentials, platform, runtime, open: Mutex::new(BTreeMap::new()) }
+        Links { credentials, releases, platform, runtime, open: Mutex::new(BTreeMap::new()) }
     }
 
     /// A link to the unidentified node at `addr`, for RPCs that name no recipient.

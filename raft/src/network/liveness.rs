@@ -17,7 +17,7 @@ pub(super) enum Action {
 pub(super) struct Liveness {
     response_timeout: Duration,
     heard_at: Instant,
-    /// Older releases send no progress notices, and reject pings.
+    /// Only a frame connection has pings, which its first progress notice shows.
     accepts_pings: bool,
     pinged_at: Option<Instant>,
 }

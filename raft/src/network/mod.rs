@@ -11,6 +11,7 @@ mod liveness;
 mod position_search;
 pub(crate) mod presence;
 mod purge_delay;
+pub(crate) mod releases;
 mod removal;
 pub(crate) mod round_trips;
 pub(crate) mod server;

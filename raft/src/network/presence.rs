@@ -71,8 +71,8 @@ struct Peer {
     disk: Option<(DiskSpace, Instant)>,
     /// When it last rejected entries for lack of disk space.
     rejected_at: Option<Instant>,
-    /// Its wall clock, if its release reports one, and when that report arrived.
-    clock: Option<(Option<Timestamp>, Instant)>,
+    /// Its wall clock, and when that report arrived.
+    clock: Option<(Timestamp, Instant)>,
     /// When it last reported that it leads a quorum; `None` if it has denied that since.
     led_quorum: Option<Instant>,
     /// Why the last attempt to connect failed, as it was logged.
@@ -238,7 +238,7 @@ impl Presence {
             state.report = report.or(state.report.take());
             state.client_addr = client_addr.or(state.client_addr.take());
             state.client_addrs.clone_from(&from.client_addrs);
-            state.feature_level = Some(from.feature_level.max(1));
+            state.feature_level = Some(from.feature_level);
             state.born_in_term = from.born_in_term;
             state.mismatch = None;
         });
@@ -293,15 +293,14 @@ impl Presence {
 
     fn set_clock(&self, peer: NodeId, ms: Option<u64>) {
         let mut peers = self.peers.lock();
-        peers.entry(peer).or_insert(UNKNOWN).clock = Some((ms.map(Timestamp), Instant::now()));
+        peers.entry(peer).or_insert(UNKNOWN).clock = ms.map(|ms| (Timestamp(ms), Instant::now()));
     }
 
-    /// A peer's wall clock now, if it reported recently. A release that does not report its clock
-    /// is assumed to agree with `own`.
-    pub(crate) fn clock(&self, node: NodeId, own: Timestamp) -> Option<Timestamp> {
+    /// A peer's wall clock now, if it reported recently.
+    pub(crate) fn clock(&self, node: NodeId) -> Option<Timestamp> {
         let (time, at) = self.peers.lock().get(&node)?.clock?;
         let age = at.elapsed();
-        (age <= MAX_REPORT_AGE).then(|| time.map_or(own, |time| time.plus(age)))
+        (age <= MAX_REPORT_AGE).then(|| time.plus(age))
     }
 
     /// Whether a peer recently reported that it leads a quorum.
@@ -392,7 +391,10 @@ impl Watcher {
         let mut fast_until = Instant::now();
         loop {
             match self.probe().await {
-                ProbeResult::Refused => self.presence.process(node, Process::Refused),
+                ProbeResult::Refused => {
+                    self.local.releases.forget_refused(node);
+                    self.presence.process(node, Process::Refused);
+                }
                 ProbeResult::WrongSecret => self.presence.refused_secret(node),
                 ProbeResult::Inconclusive => self.presence.process(node, Process::Unknown),
                 ProbeResult::Forming => {}
@@ -451,6 +453,11 @@ impl Watcher {
     }
 
     async fn hello(&self) -> Result<u64, tonic::Status> {
+        // An old leader would take an introduced node for connected, and might hand over to it.
+        if self.local.releases.is_refused(self.link.node) {
+            self.link.check_release().await?;
+        }
+
         let reply = hello(&self.link, &self.local, &self.credentials).await?;
         self.stop_if_removed(reply.removed).await;
         let is_ours = |group| self.local.group.get() == Some(&group);
@@ -475,8 +482,7 @@ impl Watcher {
                 response.preferred,
             );
             self.presence.set_clock(self.link.node, response.wall_clock_ms);
-            // An older release does not report this, and is trusted while it is connected.
-            let led = response.leads_quorum.unwrap_or(true).then(Instant::now);
+            let led = response.leads_quorum().then(Instant::now);
             self.presence.update(self.link.node, |peer| peer.led_quorum = led);
             let boot_id = response.boot_id;
             let space = DiskSpace { total: response.disk_total, free: response.disk_free };

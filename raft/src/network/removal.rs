@@ -8,7 +8,6 @@ use std::time::Duration;
 use proto::standby::epoch_of;
 use proto::standby_rpc::{DescribeRequest, Report, Standing};
 use tokio::time::timeout;
-use tonic::Code;
 
 use super::auth::Method;
 use super::links::Link;
@@ -23,14 +22,9 @@ pub(super) async fn shares_history(link: &Link, local: &LocalNode) -> bool {
 
     let mut client = link.regions();
     let request = client.describe(link.request(Method::Describe, message));
-    let response = match timeout(REQUEST_TIMEOUT, request).await {
-        Ok(Ok(response)) => response.into_inner(),
-        // A release without standbys has only one history.
-        Ok(Err(status)) => return status.code() == Code::Unimplemented,
-        Err(_elapsed) => return false,
-    };
+    let Ok(Ok(response)) = timeout(REQUEST_TIMEOUT, request).await else { return false };
 
-    let peer = response.report.and_then(|report| report.replica).unwrap_or_default();
+    let peer = response.into_inner().report.and_then(|report| report.replica).unwrap_or_default();
     let own_epoch = local.regions.epoch().max(local.regions.followed());
     peer.last.is_some_and(|last| epoch_of(last.term) == own_epoch)
         && peer.standing() != Standing::Superseded

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::{FutureExt as _, Stream, StreamExt, stream};
 use parking_lot::Mutex;
 use proto::ErrorChain;
-use proto::legacy::raft_metadata::{ENTRY, NEWLY_RESTORED, PINNED, STALL_MS};
+use proto::legacy::raft_metadata;
 use proto::raft_rpc as rpc;
 use proto::raft_rpc::raft_server::{Raft, RaftServer};
 use proto::standby_rpc::regions_server::{Regions, RegionsServer};
@@ -79,8 +79,23 @@ impl Server {
             .http2_keepalive_timeout(Some(TRANSFER_KEEP_ALIVE_TIMEOUT))
             .add_service(service)
             .add_service(RegionsServer::new(regions));
-        if let Err(error) = port.serve_with_frames(calls, frames, stopped(stop).boxed()).await {
+        if let Err(error) = port.serve(calls, frames, stopped(stop).boxed()).await {
             tracing::error!(error = %ErrorChain(&error), "the raft port stopped serving");
+        }
+    }
+
+    /// Authenticates a call that takes part in consensus, checks its sender's release, and returns
+    /// that sender. The future does not borrow `request`.
+    pub(super) fn admit<T>(
+        &self,
+        request: &Request<T>,
+        method: Method,
+    ) -> impl Future<Output = Result<NodeId, Status>> + use<'_, T> {
+        let caller = self.credentials.authenticate(request, method);
+        async move {
+            let caller = caller?;
+            self.local.releases.admit(caller).await?;
+            Ok(caller)
         }
     }
 
@@ -178,7 +193,11 @@ impl Server {
         if from.node_id != caller.0 {
             return Err(Status::invalid_argument("introduced as another node than it signed as"));
         }
-        if self.local.awaits_restore.load(Ordering::Relaxed) && caller != NodeId::UNASSIGNED {
+        if caller == NodeId::UNASSIGNED {
+            return Ok(());
+        }
+        self.local.releases.check(from)?;
+        if self.local.awaits_restore.load(Ordering::Relaxed) {
             return Err(Status::unavailable("this node is about to restore a backup"));
         }
         // A node can receive its own id if its address is listed twice.
@@ -213,27 +232,22 @@ impl Raft for Server {
         request: Request<rpc::HelloRequest>,
     ) -> Result<Response<rpc::HelloResponse>, Status> {
         let caller = self.credentials.authenticate(&request, Method::Hello)?;
-        let index =
-            request.metadata().get(ENTRY).and_then(|value| value.to_str().ok()?.parse().ok());
-        let message = request.into_inner();
+        let message = raft_metadata::read_request(request);
         self.introduced(caller, message.from.as_ref())?;
-        let proof = self.credentials.token(&message.nonce).into();
-        let from = Some(self.local.introduction());
-        let removed = self.has_removed(caller, message.from.as_ref());
-        let mut response = Response::new(rpc::HelloResponse { from, proof, removed });
-        if let Some(score) = self.local.stall_if_fit() {
-            response.metadata_mut().insert(STALL_MS, proto::clock::millis(score).into());
-        }
-        if self.local.is_newly_restored() {
-            response.metadata_mut().insert(NEWLY_RESTORED, 1.into());
-        }
-        if let (Some(index), Some(log)) =
-            (index.map(LogIndex).min(self.local.marks().applied), self.log.get())
-            && let Some(Ok(entry)) = fingerprint(log.reader(), index).await.map(|text| text.parse())
-        {
-            response.metadata_mut().insert(ENTRY, entry);
-        }
-        Ok(response)
+
+        let index = message.entry_index.map(LogIndex).min(self.local.marks().applied);
+        let entry = match (index, self.log.get()) {
+            (Some(index), Some(log)) => fingerprint(log.reader(), index).await,
+            _ => None,
+        };
+        Ok(raft_metadata::write_response(rpc::HelloResponse {
+            from: Some(self.local.introduction()),
+            proof: self.credentials.token(&message.nonce).into(),
+            removed: self.has_removed(caller, message.from.as_ref()),
+            stall_ms: self.local.stall_if_fit().map(proto::clock::millis),
+            newly_restored: self.local.is_newly_restored(),
+            entry,
+        }))
     }
 
     async fn join(
@@ -302,7 +316,7 @@ impl Raft for Server {
         &self,
         request: Request<Streaming<rpc::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let caller = self.credentials.authenticate(&request, Method::Append)?;
+        let caller = self.admit(&request, Method::Append).await?;
         self.append_stream(caller, request.into_inner().boxed()).map(Response::new)
     }
 
@@ -310,7 +324,7 @@ impl Raft for Server {
         &self,
         request: Request<rpc::AppendRequest>,
     ) -> Result<Response<rpc::AppendResponse>, Status> {
-        let caller = self.credentials.authenticate(&request, Method::Heartbeat)?;
+        let caller = self.admit(&request, Method::Heartbeat).await?;
         let consensus = self.consensus()?;
         let message = request.into_inner();
         self.local.check_epoch(message.vote.as_ref())?;
@@ -325,7 +339,7 @@ impl Raft for Server {
         &self,
         request: Request<rpc::VoteRequest>,
     ) -> Result<Response<rpc::VoteResponse>, Status> {
-        let caller = self.credentials.authenticate(&request, Method::Vote)?;
+        let caller = self.admit(&request, Method::Vote).await?;
         self.check_member(caller, request.get_ref().vote)?;
         let consensus = self.consensus_soon().await?;
         consensus.suspect_flag.may_vote()?;
@@ -346,7 +360,7 @@ impl Raft for Server {
         &self,
         request: Request<rpc::VoteRequest>,
     ) -> Result<Response<rpc::VoteResponse>, Status> {
-        let caller = self.credentials.authenticate(&request, Method::PreVote)?;
+        let caller = self.admit(&request, Method::PreVote).await?;
         self.check_member(caller, request.get_ref().vote)?;
         let consensus = self.consensus_soon().await?;
         consensus.suspect_flag.may_vote()?;
@@ -360,13 +374,12 @@ impl Raft for Server {
         &self,
         request: Request<rpc::TransferLeaderRequest>,
     ) -> Result<Response<rpc::TransferLeaderResponse>, Status> {
-        self.local
-            .divergence
-            .check_peer(self.credentials.authenticate(&request, Method::TransferLeader)?)?;
+        let caller = self.admit(&request, Method::TransferLeader).await?;
+        self.local.divergence.check_peer(caller)?;
         let consensus = self.consensus()?;
-        let is_pinned = request.metadata().contains_key(PINNED);
-        let message = convert::to_transfer_request(request.into_inner())
-            .map_err(|error| malformed(&error))?;
+        let message = raft_metadata::read_request(request);
+        let is_pinned = message.pinned;
+        let message = convert::to_transfer_request(message).map_err(|error| malformed(&error))?;
         tracing::info!(from = %message.from_leader().leader_id(), to = message.to_node_id(), "leadership transfer requested");
         if is_pinned && *message.to_node_id() == self.local.node.0 {
             let next_term = message.from_leader().leader_id().term + 1;
@@ -383,9 +396,8 @@ impl Raft for Server {
         &self,
         request: Request<Streaming<rpc::SnapshotRequest>>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        self.local
-            .divergence
-            .check_peer(self.credentials.authenticate(&request, Method::Snapshot)?)?;
+        let caller = self.admit(&request, Method::Snapshot).await?;
+        self.local.divergence.check_peer(caller)?;
         let receiver = self.consensus()?.receiver.clone();
         let (responses, outbound) = mpsc::channel(SNAPSHOT_QUEUE_CAPACITY);
         tokio::spawn(receiver.run(request.into_inner(), responses));
@@ -399,6 +411,8 @@ impl Raft for Server {
         &self,
         request: Request<rpc::FetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
+        // A node repairs its data before it introduces itself, so its release is not checked here
+        // or in `refill`.
         self.check_member(self.credentials.authenticate(&request, Method::Fetch)?, None)?;
         let log = self.log.get().ok_or_else(|| Status::unavailable("the log is not open"))?;
         let rate = self.config.snapshot_rate;
@@ -434,7 +448,7 @@ impl Raft for Server {
         &self,
         request: Request<rpc::WitnessRequest>,
     ) -> Result<Response<rpc::WitnessResponse>, Status> {
-        self.credentials.authenticate(&request, Method::Witness)?;
+        self.admit(&request, Method::Witness).await?;
         let consensus = self.consensus()?;
         let message = request.into_inner();
         Ok(Response::new(consensus.detector.report(&message)))

@@ -20,7 +20,6 @@ use tokio::time::{Instant, MissedTickBehavior, Sleep, interval, sleep, timeout};
 
 use super::barrier::ReadBarrier;
 use crate::connections::Purpose;
-use crate::consensus::machine::RaftNode;
 use crate::network::KEEP_ALIVE_INTERVAL;
 use crate::network::frames::client::FrameClient;
 use crate::network::links::Links;
@@ -30,35 +29,25 @@ use crate::{NodeId, membership};
 const HEDGE_DELAY: Duration = Duration::from_millis(10);
 /// The pause after a failed probe.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// How long a peer that declined probes gets heartbeats instead.
-const RENEGOTIATE_DELAY: Duration = Duration::from_secs(10);
 
 /// The state of the probes to one voter.
 enum Voter {
     Connected { client: FrameClient, round_trip: Duration },
     InFlight,
-    Declined { until: Instant },
     Failed { until: Instant },
 }
 
 /// Confirms this node's leadership for linearizable reads, by asking a quorum for their terms.
 pub(crate) struct TermProber {
     barrier: Arc<ReadBarrier>,
-    raft: RaftNode,
     links: Arc<Links>,
     voters: BTreeMap<u64, Voter>,
     probes: FuturesUnordered<BoxFuture<'static, (u64, Voter)>>,
 }
 
 impl TermProber {
-    pub(crate) fn new(barrier: Arc<ReadBarrier>, raft: RaftNode, links: Arc<Links>) -> TermProber {
-        TermProber {
-            barrier,
-            raft,
-            links,
-            voters: BTreeMap::new(),
-            probes: FuturesUnordered::new(),
-        }
+    pub(crate) fn new(barrier: Arc<ReadBarrier>, links: Arc<Links>) -> TermProber {
+        TermProber { barrier, links, voters: BTreeMap::new(), probes: FuturesUnordered::new() }
     }
 
     pub(crate) async fn run(mut self) {
@@ -102,7 +91,7 @@ impl TermProber {
                 return;
             }
             if due {
-                self.ask(term, everyone).await;
+                self.ask(term, everyone);
                 hedge.as_mut().reset(now + HEDGE_DELAY);
                 everyone = true;
             }
@@ -120,7 +109,7 @@ impl TermProber {
         }
     }
 
-    async fn ask(&mut self, term: u64, everyone: bool) {
+    fn ask(&mut self, term: u64, everyone: bool) {
         let (leader, members) = {
             let server = self.barrier.server.borrow_watched();
             (server.id, server.membership_config.clone())
@@ -128,7 +117,7 @@ impl TermProber {
         let now = Instant::now();
         let mut others: Vec<u64> = members.voter_ids().filter(|node| *node != leader).collect();
         self.voters.retain(|node, voter| match voter {
-            Voter::Declined { until } | Voter::Failed { until } => now < *until,
+            Voter::Failed { until } => now < *until,
             Voter::Connected { .. } => others.contains(node),
             Voter::InFlight => true,
         });
@@ -138,21 +127,15 @@ impl TermProber {
             Some(_) => Duration::MAX,
         });
         let mut asked = BTreeSet::from([leader]);
-        let mut heartbeat = false;
         for node in others {
             if !everyone && membership::is_quorum(members.membership(), &asked) {
                 break;
             }
             match self.voters.get(&node) {
                 Some(Voter::InFlight | Voter::Failed { .. }) => continue,
-                Some(Voter::Declined { .. }) => heartbeat = true,
                 Some(Voter::Connected { .. }) | None => self.probe(node, term),
             }
             asked.insert(node);
-        }
-        if heartbeat {
-            // If Raft has stopped, the role changes and ends the round.
-            let _ = self.raft.trigger().heartbeat().await;
         }
     }
 
@@ -162,14 +145,8 @@ impl TermProber {
         let acks = self.barrier.acks.clone();
         let probe = async move {
             let client = match before {
-                Some(Voter::Connected { client, .. }) => Some(client),
-                _ => {
-                    let link = links.latest(NodeId(node)).ok_or(io::ErrorKind::NotConnected)?;
-                    Box::pin(FrameClient::open(&link, Purpose::Probe)).await?
-                }
-            };
-            let Some(client) = client else {
-                return Ok(Voter::Declined { until: Instant::now() + RENEGOTIATE_DELAY });
+                Some(Voter::Connected { client, .. }) => client,
+                _ => Box::pin(connect(&links, NodeId(node))).await?,
             };
             let request = acks.next_request(term);
             let sent_at = Instant::now();
@@ -190,4 +167,11 @@ impl TermProber {
         });
         self.probes.push(probe.boxed());
     }
+}
+
+async fn connect(links: &Links, node: NodeId) -> io::Result<FrameClient> {
+    let link = links.latest(node).ok_or(io::ErrorKind::NotConnected)?;
+    link.check_release().await.map_err(io::Error::other)?;
+    let client = FrameClient::open(&link, Purpose::Probe).await?;
+    client.ok_or_else(|| io::Error::other("the peer declines probes"))
 }

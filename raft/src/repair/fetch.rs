@@ -49,8 +49,13 @@ pub(crate) async fn fetch(
 ) -> Result<(Extent, VerifiedCopy), FetchError> {
     let request = rpc::FetchRequest { base: base.0, upto: upto.0 };
     let request = link.request(Method::Fetch, request);
+
     let mut client = link.snapshot();
-    let call = timeout(TIMEOUT, client.fetch(request)).await;
+    let call = async {
+        link.check_release().await?;
+        client.fetch(request).await
+    };
+    let call = timeout(TIMEOUT, call).await;
     let mut messages = call.map_err(|_elapsed| FetchError::TimedOut)??.into_inner();
     let Some(Step::Segment(segment)) = next(&mut messages).await? else {
         return Err(FetchError::Malformed("no segment first"));

@@ -142,8 +142,13 @@ async fn refill_from(
     // The new channel has capacity for the first message.
     let _ = requests.try_send(request_of(RequestStep::AtLeast(at_least.0)));
     let request = link.request(Method::Refill, ReceiverStream::new(outbound));
+
     let mut client = link.snapshot();
-    let call = timeout(IDLE_TIMEOUT, client.refill(request)).await;
+    let call = async {
+        link.check_release().await?;
+        client.refill(request).await
+    };
+    let call = timeout(IDLE_TIMEOUT, call).await;
     let mut messages = call.map_err(|_elapsed| RefillError::TimedOut)??.into_inner();
     let Step::Offer(offer) = next(&mut messages).await? else {
         return Err(RefillError::Malformed("no offer first"));

@@ -1,6 +1,8 @@
 //! The public handle of one replica of a broker group.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -25,7 +27,6 @@ use crate::bootstrap::identity::Identity;
 use crate::bootstrap::mode::BootstrapMode;
 use crate::clock::LogClock;
 use crate::config::SNAPSHOT_RATE_MIN;
-use crate::consensus::types::AnyOutcome;
 use crate::leadership::transfer::TransferError;
 use crate::log::purge::create_snapshot;
 use crate::membership::members_file;
@@ -35,8 +36,8 @@ use crate::read::barrier::{NotConfirmed, ReadTicket};
 use crate::runtimes::{Runtimes, run_on};
 use crate::snapshot::send::PinnedFiles;
 use crate::{
-    Change, ChangeError, ChangeOutcome, Config, DiskSpace, DrainError, Error, Member, NodeId,
-    ProposeError, Reader, Replication, Role, SnapshotFiles, StateMachine, Status,
+    Change, ChangeError, ChangeOutcome, Config, DiskSpace, DrainError, Error, Incompatibility,
+    Member, NodeId, ProposeError, Reader, Replication, Role, SnapshotFiles, StateMachine, Status,
 };
 
 /// Bytes per read of a segment.
@@ -53,12 +54,12 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// [`StateMachine::Outcome`].
 pub struct Group<O> {
     inner: Arc<Inner>,
-    outcome: fn(AnyOutcome) -> O,
+    outcome: PhantomData<fn() -> O>,
 }
 
 impl<O> Clone for Group<O> {
     fn clone(&self) -> Self {
-        Group { inner: self.inner.clone(), outcome: self.outcome }
+        Group { inner: self.inner.clone(), outcome: PhantomData }
     }
 }
 
@@ -66,15 +67,6 @@ impl<O> std::fmt::Debug for Group<O> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Group").field("node", &self.inner.shared.local.node).finish_non_exhaustive()
     }
-}
-
-/// Another handle of `group`, which converts the outcomes of its state machine to `O`.
-pub fn convert_outcomes<S: 'static, O: From<S>>(group: Group<S>) -> Group<O> {
-    Group { inner: group.inner, outcome: downcast::<S, O> }
-}
-
-fn downcast<S: 'static, O: From<S>>(outcome: AnyOutcome) -> O {
-    O::from(*outcome.downcast::<S>().expect("a group has one state machine"))
 }
 
 struct Inner {
@@ -157,7 +149,7 @@ impl<O: Send + 'static> Group<O> {
         ));
         let mode = BootstrapMode::of(&inner.shared, adoption, joined);
         inner.spawn(run_replica(shared, proposals, mode, opened));
-        Ok(Group { inner, outcome: downcast::<O, O> })
+        Ok(Group { inner, outcome: PhantomData })
     }
 
     pub(crate) fn shared(&self) -> &Shared {
@@ -171,21 +163,28 @@ impl<O: Send + 'static> Group<O> {
     /// `deadline` the error is `Overloaded` if the command was not yet proposed, otherwise
     /// `Unknown`.
     pub async fn propose(&self, parts: Vec<Bytes>, deadline: Instant) -> Result<O, ProposeError> {
-        self.propose_counted(parts, 0, deadline).await
+        self.propose_sends(parts, 0, deadline).await
     }
 
-    pub(super) async fn propose_counted(
+    /// Like [`Group::propose`], for a command that stores this many producers' sends. Its entry may
+    /// linger for more.
+    ///
+    /// # Errors
+    /// As [`Group::propose`].
+    pub async fn propose_sends(
         &self,
         parts: Vec<Bytes>,
         sends: usize,
         deadline: Instant,
     ) -> Result<O, ProposeError> {
         self.inner.check_leader()?;
-        self.inner.proposals.propose(parts, sends, deadline.into()).await.map(self.outcome)
+        let outcome = self.inner.proposals.propose(parts, sends, deadline.into()).await?;
+        Ok(*outcome.downcast().expect("a group has one state machine"))
     }
 
-    pub(super) fn proposals(&self) -> &Proposals {
-        &self.inner.proposals
+    /// Whether the last committed entry had enough sends for a linger, in it or behind it.
+    pub fn has_many_sends(&self) -> bool {
+        self.inner.proposals.has_many_sends()
     }
 
     /// Runs `proposals`. The commands that it proposes in one poll can share an entry, whereas an
@@ -332,6 +331,12 @@ impl<O: Send + 'static> Group<O> {
     /// This node's snapshot, scrub and repair statistics.
     pub fn maintenance_stats(&self) -> MaintenanceStats {
         self.inner.shared.stats.read()
+    }
+
+    /// The number of snapshot chunks that this node has received since its start. It shows the
+    /// progress of a catch-up while no index moves.
+    pub fn received_snapshot_chunks(&self) -> u64 {
+        self.inner.shared.local.snapshot_chunks.load(Ordering::Relaxed)
     }
 
     /// The highest feature level that all members support: commands up to it can be proposed
@@ -541,7 +546,7 @@ impl Inner {
             met_leader: role.leader.is_some_and(|leader| {
                 leader == self.shared.local.node || self.shared.presence.is_introduced(leader)
             }),
-            mismatches: self.shared.presence.mismatches(),
+            mismatches: self.incompatible_peers(),
             purged: marks.purged,
             applied: marks.applied,
             committed: marks.committed,
@@ -553,6 +558,19 @@ impl Inner {
             drained: self.shared.local.drain.is_on(),
             suspect: consensus.is_some_and(|consensus| consensus.suspect_flag.is_suspect()),
         }
+    }
+
+    fn incompatible_peers(&self) -> Vec<(NodeId, Incompatibility)> {
+        let local = &self.shared.local;
+        let mut peers = local.releases.refused();
+        // A node that was not let in is no peer. One that is joining knows only its seeds.
+        let is_joining = local.joins && local.members().borrow().is_empty();
+        peers.retain(|(node, _)| is_joining || local.knows(*node));
+
+        let mismatches = self.shared.presence.mismatches().into_iter();
+        peers.extend(mismatches.map(|(node, mismatch)| (node, Incompatibility::Wire(mismatch))));
+        peers.sort_by_key(|(node, _)| *node);
+        peers
     }
 
     async fn backup(&self, options: BackupOptions) -> Result<Backup, BackupError> {
@@ -665,12 +683,6 @@ impl Inner {
             }
         }
     }
-}
-
-/// The number of snapshot chunks that this node has received since its start. It shows the progress
-/// of a catch-up while no index moves.
-pub fn received_snapshot_chunks<O>(group: &Group<O>) -> u64 {
-    group.inner.shared.local.snapshot_chunks.load(std::sync::atomic::Ordering::Relaxed)
 }
 
 impl Drop for Inner {

@@ -23,7 +23,6 @@ const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// The group's health as one node sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Health {
     /// This node is not in contact with a leader that a quorum acknowledges.
     pub quorum_lost: bool,

@@ -43,7 +43,7 @@ pub(super) async fn run(shared: Shared) {
     }
 }
 
-/// `None` if nothing is learned: the peer is of an earlier release, or a log is purged too far.
+/// `None` if nothing is learned: the peer does not respond, or a log is purged too far.
 async fn compare(shared: &Shared, peer: NodeId) -> Option<()> {
     let local = &shared.local;
     let link = shared.links.latest(peer)?;
@@ -53,17 +53,13 @@ async fn compare(shared: &Shared, peer: NodeId) -> Option<()> {
     let is_peer = reply.from.node_id == peer.0
         && to_group_id(&reply.from.group_id).as_ref() == local.group.get();
     let theirs = reply.entry.filter(|_| is_peer)?;
-    let index = LogIndex(theirs.split(' ').next()?.parse().ok()?);
+    let index = LogIndex(theirs.index);
     let ours = fingerprint(shared.reader.get()?.clone(), index).await?;
     if ours == theirs {
         local.divergence.retain(|other| *other != peer);
-    } else if epoch(&ours)? == epoch(&theirs)? {
+    } else if epoch_of(ours.term) == epoch_of(theirs.term) {
+        // Between epochs, a failover has parted the logs on purpose.
         local.divergence.report(peer, index);
     }
     Some(())
-}
-
-/// The epoch of a fingerprint's entry. A failover parts the logs on purpose.
-fn epoch(fingerprint: &str) -> Option<u64> {
-    fingerprint.split(' ').nth(1)?.parse().ok().map(epoch_of)
 }

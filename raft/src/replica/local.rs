@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto::raft_rpc as rpc;
-use proto::wire;
 use tokio::sync::watch;
 
 use crate::bootstrap::decision::{DataState, PeerInfo};
@@ -16,6 +15,7 @@ use crate::log::view::LogView;
 use crate::log::watermarks::Marks;
 use crate::membership::applied::AppliedMembership;
 use crate::network::convert::to_group_id;
+use crate::network::releases::Releases;
 use crate::standby::standing::RegionState;
 use crate::state_machine::Sends;
 use crate::{Config, DiskSpace, GroupId, NodeId};
@@ -32,6 +32,7 @@ pub(crate) struct LocalNode {
     pub(crate) boot_id: u64,
     pub(crate) group: Arc<OnceLock<GroupId>>,
     pub(crate) feature_level: u32,
+    pub(crate) releases: Arc<Releases>,
     /// Space of the log's disk, as last set by the application.
     disk: Mutex<DiskSpace>,
     /// Set once the log is open.
@@ -71,10 +72,7 @@ pub(crate) struct LocalNode {
 
 impl LocalNode {
     pub(crate) fn new(config: &Config, group: Option<GroupId>) -> LocalNode {
-        let cell = OnceLock::new();
-        if let Some(group) = group {
-            cell.set(group).expect("just created");
-        }
+        let group = Arc::new(group.map_or_else(OnceLock::new, OnceLock::from));
         LocalNode {
             node: config.node_id,
             broker_name: config.broker_name.clone(),
@@ -82,7 +80,8 @@ impl LocalNode {
             client_addrs: config.client_addrs.clone(),
             peers: config.peers.clone(),
             boot_id: rand::random(),
-            group: Arc::new(cell),
+            releases: Arc::new(Releases::new(config, group.clone())),
+            group,
             feature_level: config.feature_level,
             disk: Mutex::default(),
             log: OnceLock::new(),
@@ -246,8 +245,6 @@ impl LocalNode {
             members: members.keys().map(|node| node.0).collect(),
             raft_addr: self.raft_addr.clone(),
             client_addrs: self.client_addrs.clone(),
-            wire_oldest: wire::supported().oldest(),
-            wire_newest: wire::supported().newest(),
             feature_level: self.feature_level,
             wall_clock_ms: Some(proto::clock::wall_now().0),
             born_in_term: self.log.get().map_or(0, |log| log.born_in_term()),

@@ -14,7 +14,6 @@ pub(crate) mod members;
 pub(crate) mod open;
 pub(crate) mod peers;
 mod placement;
-pub(crate) mod sends;
 pub(crate) mod services;
 mod serving;
 pub(crate) mod shared;

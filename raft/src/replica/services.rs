@@ -120,7 +120,7 @@ impl Services {
         tasks.spawn(full_quorum::run(shared.clone(), raft.clone(), move |is_full| {
             batcher.set_quorum_full(is_full);
         }));
-        let prober = TermProber::new(barrier, raft.clone(), shared.links.clone());
+        let prober = TermProber::new(barrier, shared.links.clone());
         tasks.spawn_on(prober.run(), &shared.callers);
         tasks.spawn(leader_ping::run(
             detector.clone(),

@@ -79,8 +79,12 @@ impl Shared {
         let join_handler =
             JoinHandler::new(local.clone(), role.subscribe(), barrier.clone(), config.segment_size);
         let config = Arc::new(config);
-        let links =
-            Arc::new(Links::new(credentials.clone(), config.platform.clone(), runtimes.control));
+        let links = Arc::new(Links::new(
+            credentials.clone(),
+            local.releases.clone(),
+            config.platform.clone(),
+            runtimes.control,
+        ));
         let consensus: Arc<SetOnce<Consensus>> = Arc::default();
         let peers = Peers {
             config: config.clone(),

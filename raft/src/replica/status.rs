@@ -1,9 +1,8 @@
 //! A replica's status, for operators.
 
 use commitlog::position::{LogIndex, Term};
-use proto::wire::Mismatch;
 
-use crate::{GroupId, Member, NodeId, Role};
+use crate::{GroupId, Incompatibility, Member, NodeId, Role};
 
 /// A replica's status at one moment. `purged <= applied <= committed <= last` always holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,8 +17,8 @@ pub struct Status {
     /// Whether this process has had contact with that leader: a restarted node assumes that its
     /// previous leader still leads, even if it is down.
     pub met_leader: bool,
-    /// Peers with an incompatible protocol version, by ascending id: one side's release is too new.
-    pub mismatches: Vec<(NodeId, Mismatch)>,
+    /// Peers whose release is too old or too new for this one, by ascending id.
+    pub mismatches: Vec<(NodeId, Incompatibility)>,
     /// Index of the last purged entry; `None` if there is none. The next fields likewise: the last
     /// entry applied here, known to be committed, and in the log.
     pub purged: Option<LogIndex>,

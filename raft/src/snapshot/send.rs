@@ -108,10 +108,14 @@ impl SnapshotPush {
         let pinned = Arc::new(source.pin_files().await?);
         let (requests, outbound) = mpsc::channel(QUEUE_CAPACITY);
         let request = self.link.request(Method::Snapshot, ReceiverStream::new(outbound));
-        let mut client = self.link.snapshot();
         // The new channel has capacity for the first message.
         let _ = requests.try_send(source.offer(&pinned));
-        let call = timeout(TIMEOUT, client.snapshot(request)).await;
+        let mut client = self.link.snapshot();
+        let call = async {
+            self.link.check_release().await?;
+            client.snapshot(request).await
+        };
+        let call = timeout(TIMEOUT, call).await;
         let mut responses = call.map_err(|_elapsed| SendError::TimedOut)??.into_inner();
         let wants = match next(&mut responses).await? {
             ResponseStep::Wants(wants) => wants,

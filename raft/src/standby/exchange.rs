@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use proto::standby_rpc::{DescribeRequest, Replica, Report, Standing, View};
+use proto::wire::MIN_PEER_RELEASE;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::Status;
@@ -81,7 +82,7 @@ fn other_region(shared: &Shared) -> BTreeSet<String> {
 
     let others = regions::addresses(&membership).filter(|(_, region)| *region != own.region);
     let mut addresses: BTreeSet<String> = others.map(|(address, _)| address.to_owned()).collect();
-    // Below feature level 10, a promotion records no former members.
+    // A promotion that was stored below feature level 10 has no former members.
     if addresses.is_empty() && own.promotion.is_some() {
         addresses.extend(shared.config.join.iter().cloned());
     }
@@ -177,10 +178,14 @@ pub(super) async fn receive(shared: &Shared, report: Report) -> Result<Option<Re
     }
 
     let Some(replica) = report.replica else { return Ok(None) };
-    let mut view = report.view.unwrap_or_default();
-    if view.group_id.is_empty() {
-        view.group_id = report.group_id;
+    if !shared.local.releases.accepts_level(replica.supported_level) {
+        return Err(Status::unavailable(format!(
+            "node {} at {} runs a release older than {MIN_PEER_RELEASE}",
+            replica.node_id, replica.raft_address
+        )));
     }
+
+    let view = report.view.unwrap_or_default();
     if is_own_group {
         record(shared, &replica, &view);
     }

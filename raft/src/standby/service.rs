@@ -48,6 +48,7 @@ impl Regions for RegionService {
         request: Request<SwitchRequest>,
     ) -> Result<Response<SwitchResponse>, Status> {
         let caller = self.0.credentials.authenticate(&request, Method::Switch)?;
+        self.0.local.releases.admit(caller).await?;
         switch::execute(&self.0, caller, request.into_inner()).await.map(Response::new)
     }
 }

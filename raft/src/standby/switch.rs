@@ -89,8 +89,8 @@ fn check_limits(shared: &Shared, request: SwitchRequest) -> Result<(), Status> {
         }
         if !standby.limits_compared {
             return Err(Status::unavailable(format!(
-                "node {node} cannot compare its retention limits until it has caught up and all \
-                 replicas support feature level 10. Wait, or compare them yourself and use --force"
+                "node {node} cannot compare its retention limits until it has caught up. Wait, or \
+                 compare them yourself and use --force"
             )));
         }
     }
@@ -105,10 +105,6 @@ pub(super) async fn execute(
 ) -> Result<SwitchResponse, Status> {
     let consensus = shared.consensus.get().filter(|_| shared.role.borrow().is_leader());
     let changer = consensus.ok_or_else(|| refusal(&ChangeError::NotLeader))?.changer.clone();
-    // A standby of an earlier release has not checked. A switch that has begun must finish.
-    if shared.local.regions.is_standby(caller) {
-        check_limits(shared, request)?;
-    }
 
     let switching =
         tokio::spawn(async move { changer.switch_region(caller, request.dry_run).await });

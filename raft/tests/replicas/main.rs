@@ -7,6 +7,7 @@ mod frames;
 mod membership;
 mod overload;
 mod reads;
+mod releases;
 mod snapshots;
 mod stalls;
 mod support;

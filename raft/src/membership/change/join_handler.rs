@@ -79,7 +79,8 @@ impl JoinHandler {
     }
 
     /// # Errors
-    /// The request is malformed, or a quorum did not confirm that this node leads.
+    /// The request is malformed, its sender's release is too old, or a quorum did not confirm that
+    /// this node leads.
     pub(crate) async fn receive(
         &self,
         request: rpc::JoinRequest,
@@ -93,6 +94,7 @@ impl JoinHandler {
             let reason = format!("it belongs to broker {}", self.local.broker_name);
             return Ok(refused(reason));
         }
+        self.local.releases.check(&from)?;
         let group = match self.local.data_state() {
             DataState::Formed(group) => group,
             DataState::Empty | DataState::Adopted(_) => return Ok(self.redirect()),

@@ -14,7 +14,7 @@ pub struct Lag {
 
 impl Lag {
     /// Whether a replica with this lag can vote without stalling the group.
-    pub fn is_small(&self) -> bool {
+    pub(crate) fn is_small(&self) -> bool {
         self.bytes <= LAG_BYTES_MAX && self.entries <= LAG_ENTRIES_MAX
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::ChangeMembers;
-use proto::standby::LEVEL;
 use tokio::time::timeout;
 
 use super::changer::Changer;
@@ -31,7 +30,6 @@ impl Changer {
         wanted: NodeId,
     ) -> Result<NodeId, ChangeError> {
         let view = self.view()?;
-        self.require_level(&view)?;
         let is_new = view.membership.nodes().all(|(_, known)| known.raft_addr != node.raft_addr);
         if is_new && regions::standbys(&view.membership).len() >= MAX_STANDBYS {
             return Err(refused(format!(
@@ -39,28 +37,6 @@ impl Changer {
             )));
         }
         self.add_before_start(node, wanted, regions::active(&view.membership).other()).await
-    }
-
-    /// An earlier release would take a standby for a learner, and put it into the routes.
-    fn require_level(&self, view: &GroupView) -> Result<(), ChangeError> {
-        let members = &view.membership;
-        // A group that has, or had, two regions has passed this check.
-        if regions::promotion(members).is_some() || !regions::standbys(members).is_empty() {
-            return Ok(());
-        }
-        let level = |node: NodeId| {
-            if node == view.leader {
-                Some(self.local.feature_level)
-            } else {
-                self.presence.feature_level(node)
-            }
-        };
-        match members.nodes().find(|(id, _)| level(NodeId(**id)) < Some(LEVEL)) {
-            Some((id, _)) => Err(ChangeError::Busy(format!(
-                "node {id} is down, or its release has no standbys; start or upgrade it"
-            ))),
-            None => Ok(()),
-        }
     }
 
     /// Makes the members in the region of `caller` the voters, and transfers leadership there.

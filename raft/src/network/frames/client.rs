@@ -27,13 +27,9 @@ pub(crate) struct FrameClient {
 }
 
 impl FrameClient {
-    /// Connects and authenticates; the caller bounds the wait. `None` if the platform or the peer
-    /// declines: gRPC then works, as with an older release, or reports the reason.
+    /// Connects and authenticates; the caller bounds the wait. `None` if the peer declines.
     pub(crate) async fn open(link: &Link, purpose: Purpose) -> io::Result<Option<FrameClient>> {
-        let mut io = match link.connect().await {
-            Err(error) if error.kind() == ErrorKind::Unsupported => return Ok(None),
-            connected => connected?,
-        };
+        let mut io = link.connect().await?;
         let signed = link.request(purpose.into(), ()).into_parts().0.into_headers();
         let metadata = signed
             .iter()
@@ -46,7 +42,7 @@ impl FrameClient {
             io.read_u8().await
         };
         if echo.await.ok() != Some(purpose as u8) {
-            tracing::debug!(peer = %link.node, ?purpose, "the peer declines frames; using gRPC");
+            tracing::debug!(peer = %link.node, ?purpose, "the peer declines frames");
             return Ok(None);
         }
         let (reader, writer) = tokio::io::split(io);

@@ -62,7 +62,7 @@ impl FrameServer {
         if opening.progress {
             reader.report_progress(progress.clone());
         }
-        let caller = self.authenticate(opening, peer, purpose)?;
+        let caller = self.admit(opening, peer, purpose).await?;
         let (current, replaced) = oneshot::channel();
         self.open.lock().insert((caller, purpose), current);
         let serving = async {
@@ -81,14 +81,14 @@ impl FrameServer {
         }
     }
 
-    fn authenticate(&self, opening: Opening, peer: Peer, purpose: Purpose) -> io::Result<NodeId> {
+    async fn admit(&self, opening: Opening, peer: Peer, purpose: Purpose) -> io::Result<NodeId> {
         let mut request = Request::new(());
         request.extensions_mut().insert(peer);
         for (name, value) in opening.metadata {
             let name: AsciiMetadataKey = name.parse().map_err(io::Error::other)?;
             request.metadata_mut().insert(name, value.parse().map_err(io::Error::other)?);
         }
-        self.server.credentials.authenticate(&request, purpose.into()).map_err(io::Error::other)
+        self.server.admit(&request, purpose.into()).await.map_err(io::Error::other)
     }
 
     async fn appends(
