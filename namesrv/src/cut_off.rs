@@ -9,10 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway_core::{
-    Directory, Gateway, NoLocal, SharedDirectory,
-    internal::{divert_clients, has_session},
-};
+use gateway_core::{Directory, Gateway};
 use proto::BrokerName;
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -24,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const DIVERT_AFTER: Duration = Duration::from_secs(4);
 
 /// Runs until dropped.
-pub(crate) async fn run(state: Arc<State>, gateway: Gateway<NoLocal, Arc<SharedDirectory>>) {
+pub(crate) async fn run(state: Arc<State>, gateway: Gateway) {
     let mut changed = state.directory().changed();
     let mut known_leaders = BTreeMap::<BrokerName, u64>::new();
     let mut last_contact = Instant::now();
@@ -36,7 +33,7 @@ pub(crate) async fn run(state: Arc<State>, gateway: Gateway<NoLocal, Arc<SharedD
 
         // A dead leader stays registered for a while, and a new one has no session yet.
         for (name, term) in &leaders {
-            if has_session(&gateway, name) || known_leaders.get(name) != Some(term) {
+            if gateway.has_session(name) || known_leaders.get(name) != Some(term) {
                 last_contact = now;
             }
         }
@@ -46,7 +43,7 @@ pub(crate) async fn run(state: Arc<State>, gateway: Gateway<NoLocal, Arc<SharedD
         // if another region may serve them.
         let is_cut_off = now - last_contact >= DIVERT_AFTER
             && state.read(|registry| registry.has_two_regions(""));
-        divert_clients(&gateway, is_cut_off);
+        gateway.divert_clients(is_cut_off);
         if is_cut_off && !was_cut_off {
             warn!(
                 "no leader is in reach; closing client connections, so that clients find another NameServer"

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::future::{join, join_all};
-use gateway_core::internal::RegistrationFetcher;
+use gateway_core::RegistrationFetcher;
 use proto::standby_rpc::{FetchRequest, FetchResponse, Standing};
 use tokio::time::sleep;
 use tracing::debug;

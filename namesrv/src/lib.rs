@@ -9,13 +9,11 @@
 //! | [`metrics`] | Prometheus metrics |
 //! | [`config`], [`server`] | settings; startup and shutdown |
 //!
-//! For clients it is an access point like any broker, through the `gateway` crate. It writes
-//! nothing
-//! to disk and does not contact other NameServers: brokers report to each of them.
+//! For clients it is an access point like any broker, through `gateway-core`. It writes nothing to
+//! disk and does not contact other NameServers: brokers report to each of them.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 mod change_log;
-mod compat;
 pub mod config;
 mod cut_off;
 mod fetch;
@@ -25,9 +23,3 @@ pub mod registry;
 mod routes;
 pub mod server;
 pub mod state;
-
-/// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::grpc::standbys::StandbyService;
-}

@@ -8,9 +8,8 @@ use std::{
 use anyhow::{Context, bail};
 use clap::Parser;
 use gateway_core::{
-    LogLevel, SecurityError,
-    internal::supervisor::{self, Failure},
-    layers, listener, logging,
+    LogLevel, SecurityError, layers, listener, logging,
+    supervisor::{self, Failure},
 };
 use namesrv::{
     config::{Args, ConfigError, Settings},
@@ -58,7 +57,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
     let (filter, as_json) = settings.tracing();
     let log = logging::start(filter, as_json).context(InvalidFilter(filter.to_owned()))?;
     if !args.print_config {
-        gateway_core::internal::build_info::log_start("namesrv");
+        gateway_core::build_info::log_start("namesrv");
     }
     for warning in warnings {
         tracing::warn!("{warning}");
@@ -79,7 +78,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
 async fn run(settings: Settings, log: LogLevel) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
-    let server = NameServer::open(settings).await?.logging(log);
+    let server = NameServer::open(settings, log).await?;
     let metrics = server.metrics_address().map(tracing::field::display);
     info!(listen = ?server.addresses()?, metrics, "serving");
 

@@ -28,7 +28,7 @@ pub(crate) struct Sample {
 pub struct Metrics {
     registry: Mutex<Registry>,
     /// Has the prefix that brokers use, so that one query covers both.
-    build: Mutex<Registry>,
+    build: Registry,
     accepted: Counter,
     refused: Counter,
     groups: Gauge,
@@ -38,8 +38,7 @@ pub struct Metrics {
     topics: Gauge,
     clients: Gauge,
     forwarded: Counter,
-    /// The mutex keeps this type unwind-safe, as it was released.
-    missing_groups: Mutex<Family<GroupLabels, Gauge>>,
+    missing_groups: Family<GroupLabels, Gauge>,
 }
 
 impl Default for Metrics {
@@ -67,10 +66,10 @@ impl Default for Metrics {
         let topics = gauge("topics", "Topics with a route");
         let clients = gauge("clients", "Clients of this access point");
         let mut build = Registry::with_prefix("raftmq");
-        gateway_core::internal::build_info::register_metric(&mut build);
+        gateway_core::build_info::register_metric(&mut build);
         Self {
             registry: Mutex::new(registry),
-            build: Mutex::new(build),
+            build,
             accepted,
             refused,
             groups,
@@ -80,7 +79,7 @@ impl Default for Metrics {
             topics,
             clients,
             forwarded,
-            missing_groups: Mutex::new(missing_groups),
+            missing_groups,
         }
     }
 }
@@ -104,11 +103,10 @@ impl Metrics {
     pub(crate) fn set_missing_groups(&self, groups: Vec<MissingGroup>) {
         // The lock keeps a concurrent scrape from seeing a part of them.
         let _registry = self.registry.lock();
-        let gauges = self.missing_groups.lock();
-        gauges.clear();
+        self.missing_groups.clear();
         for group in groups {
             let labels = vec![("cluster", group.cluster), ("node_id", group.broker_name)];
-            gauges.get_or_create(&labels).set(1);
+            self.missing_groups.get_or_create(&labels).set(1);
         }
     }
 
@@ -129,8 +127,8 @@ impl Metrics {
         let registry = self.registry.lock();
         // Under the lock, so that concurrent scrapes do not add the same increase twice.
         self.forwarded.inc_by(sample.forwarded.saturating_sub(self.forwarded.get()));
-        let build = self.build.lock();
-        encode_registry(&mut text, &build).expect("a String takes any text");
+
+        encode_registry(&mut text, &self.build).expect("a String takes any text");
         encode(&mut text, &registry).expect("a String takes any text");
         text
     }

@@ -30,8 +30,6 @@ use proto::{
     wire,
 };
 
-#[doc(hidden)]
-pub use self::RegisterError as Refused;
 pub(crate) use self::regions::Target;
 use self::regions::{Listed, OtherRegion};
 use crate::routes::{self, Routes};

@@ -4,19 +4,17 @@ use std::{future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, join};
 use gateway_core::{
-    AdminFanout, Gateway, LogLevel, NoLocal, Protected, Security, SecurityError, SharedDirectory,
+    AdminFanout, Gateway, LogLevel, NoLocal, Protected, RegistrationFetcher, Security,
+    SecurityError,
     capacity::Capacity,
     http_endpoints::{self, HttpEndpoints},
-    internal::{
-        RegistrationFetcher,
-        supervisor::{self, Readiness},
-    },
     listener, otlp,
     server::Services,
     server_config::ServerConfig,
+    supervisor::{self, Readiness},
     transport::TransportError,
 };
-use gateway_remoting::Remoting;
+use gateway_remoting::{NodeKind, Remoting};
 use proto::{
     limits::GRPC_BYTES, registry::registry_server::RegistryServer,
     standby_rpc::standby_registry_server::StandbyRegistryServer,
@@ -30,7 +28,7 @@ use crate::{
     config::Settings,
     cut_off,
     fetch::FetchTask,
-    grpc::{RegistryService, standbys::StandbyService},
+    grpc::{RegistryService, StandbyService},
     metrics::{Metrics, Sample},
     state::State,
 };
@@ -84,8 +82,8 @@ pub struct NameServer {
 }
 
 impl NameServer {
-    /// Opens the ports. Nothing is served yet.
-    pub async fn open(config: Settings) -> Result<Self, Error> {
+    /// Opens the ports. Nothing is served yet. Operators change the process's log level through `log`.
+    pub async fn open(config: Settings, log: LogLevel) -> Result<Self, Error> {
         let mut listeners = Vec::new();
         for address in config.listeners() {
             listeners.push(listen(address).await?);
@@ -100,20 +98,7 @@ impl NameServer {
         };
         let addresses = config.listeners().into_iter().map(str::to_owned).collect();
         let security = Security::load(config.security(), addresses)?;
-        Ok(Self {
-            config,
-            listeners,
-            metrics_listener,
-            console,
-            security,
-            log: LogLevel::default(),
-        })
-    }
-
-    /// Sets the handle through which the process's log level is changed.
-    #[must_use]
-    pub fn logging(self, log: LogLevel) -> Self {
-        Self { log, ..self }
+        Ok(Self { config, listeners, metrics_listener, console, security, log })
     }
 
     /// The bound address of each listener, with the actual port if port 0 was configured.
@@ -153,7 +138,7 @@ impl NameServer {
         metrics.add_security(security);
         metrics.add_capacity(gateway.capacity());
         let mut tasks = JoinSet::new();
-        tasks.spawn(transport.reload_on_hangup().map_err(SecurityError::from)?);
+        tasks.spawn(transport.reload_on_hangup(None).map_err(SecurityError::from)?);
         tasks.spawn({
             let state = Arc::clone(&state);
             async move { state.expire().await }
@@ -187,19 +172,14 @@ impl NameServer {
             tasks.spawn(otlp::run(endpoint, self.config.otlp.interval, node, render));
         }
         if let Some(listener) = self.metrics_listener {
-            tasks.spawn(http_endpoints::serve_with_transport(
-                transport.clone(),
-                listener,
-                endpoints.clone(),
-            ));
+            tasks.spawn(http_endpoints::serve(transport.clone(), listener, endpoints.clone()));
         }
-        let registry = RegistryService::new(Arc::clone(&state), metrics);
-        let registry = Arc::new(registry.with_transport(transport.clone()));
+        let registry =
+            Arc::new(RegistryService::new(Arc::clone(&state), metrics, transport.clone()));
         let standbys = StandbyRegistryServer::new(StandbyService(Arc::clone(&registry)))
             .max_decoding_message_size(GRPC_BYTES);
         let registry = RegistryServer::from_arc(registry).max_decoding_message_size(GRPC_BYTES);
-        let fanout =
-            || AdminFanout::with_transport(transport.clone(), Arc::clone(state.directory()));
+        let fanout = || AdminFanout::new(transport.clone(), Arc::clone(state.directory()));
         let admin = Arc::new(Protected(fanout()));
         let users = Arc::new(fanout());
         if let Some(console) = self.console {
@@ -207,11 +187,12 @@ impl NameServer {
         }
         let remoting = Remoting::new(
             self.config.remoting.clone(),
+            NodeKind::NameServer { settings: self.config.texts() },
             &gateway,
             Arc::clone(&admin),
             Arc::clone(&users),
         );
-        let remoting = remoting.with_name_server_settings(self.config.texts());
+
         let mut listeners = self.listeners;
         let classic = listeners.get(self.config.remoting.listener_index(0)).or(listeners.first());
         if let Some(Ok(address)) = classic.map(TcpListener::local_addr) {
@@ -249,11 +230,7 @@ impl NameServer {
         Ok(())
     }
 
-    fn gateway(
-        &self,
-        boot_id: u64,
-        state: &State,
-    ) -> Result<Gateway<NoLocal, Arc<SharedDirectory>>, Error> {
+    fn gateway(&self, boot_id: u64, state: &State) -> Result<Gateway, Error> {
         let listen = &self.config.listen;
         let mut config =
             gateway_core::Config::new(format!("namesrv {listen} {boot_id:016x}"), boot_id);
@@ -262,7 +239,7 @@ impl NameServer {
         let directory = Arc::clone(state.directory());
         config.clients_max = limits.clients;
         let capacity = Capacity::new(limits.long_polls, limits.send_bytes, limits.receive_bytes);
-        Ok(Gateway::start_limited(&self.security, config, capacity, NoLocal, directory))
+        Ok(Gateway::start(&self.security, config, capacity, Arc::new(NoLocal), directory))
     }
 }
 
@@ -284,7 +261,7 @@ async fn listen(address: &str) -> Result<TcpListener, Error> {
 struct NameServerEndpoints {
     state: Arc<State>,
     metrics: Arc<Metrics>,
-    gateway: Gateway<NoLocal, Arc<SharedDirectory>>,
+    gateway: Gateway,
     addresses: String,
 }
 
@@ -342,7 +319,7 @@ impl HttpEndpoints for NameServerEndpoints {
                 })
             })
             .collect();
-        let build = gateway_core::internal::build_info::status();
+        let build = gateway_core::build_info::status();
         let status = json!({ "groups": groups, "topics": view.topics.len(), "build": build });
         format!("{status}\n")
     }

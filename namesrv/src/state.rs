@@ -20,8 +20,6 @@ use tokio::{
 };
 use tracing::info;
 
-#[doc(hidden)]
-pub use self::WatchCursor as Told;
 use crate::{
     change_log::ChangeLog,
     registry::{Registry, StandbyReport},

@@ -6,8 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway_core::{Directory, RemoteDirectory, directory::RemoteDirectoryConfig};
-use namesrv::{config::Config, server::NameServer};
+use gateway_core::{
+    Directory, LogLevel, RemoteDirectory, directory::RemoteDirectoryConfig, transport::Transport,
+};
+use namesrv::{
+    config::{Args, Settings},
+    server::NameServer,
+};
 use proto::{
     registry::{
         Member, RegisterRequest, Role, SnapshotRequest, TopicQueues, TopicRoute, UnregisterRequest,
@@ -39,13 +44,14 @@ struct Running {
 
 impl Running {
     async fn start(listen: &str) -> Self {
-        let config = Config {
-            listen: listen.to_owned(),
-            metrics: "127.0.0.1:0".to_owned(),
-            addresses: "10.0.0.1:9876;10.0.0.2:9876".to_owned(),
-            ..Config::default()
+        let args = Args {
+            listen: vec![listen.to_owned()],
+            metrics: Some("127.0.0.1:0".to_owned()),
+            addresses: Some("10.0.0.1:9876;10.0.0.2:9876".to_owned()),
+            ..Args::default()
         };
-        let server = NameServer::bind(config).await.expect("free ports");
+        let (settings, _warnings) = Settings::load(&args, []).expect("valid settings");
+        let server = NameServer::open(settings, LogLevel::default()).await.expect("free ports");
         let address = server.addresses().expect("bound")[0].to_string();
         let metrics = server.metrics_address().expect("asked for").to_string();
         let (stop, stopped) = oneshot::channel();
@@ -190,10 +196,12 @@ async fn brokers_that_follow_it_keep_the_routes_over_its_restart() {
     let server = Running::start("127.0.0.1:0").await;
     let address = server.address.clone();
     server.registry().await.register(leader(3)).await.expect("an answer");
-    let directory = RemoteDirectory::start(RemoteDirectoryConfig {
+    let config = RemoteDirectoryConfig {
         name_servers: vec![address.clone()],
         cluster: "DefaultCluster".into(),
-    });
+        needs_registration: false,
+    };
+    let directory = RemoteDirectory::start(Transport::default(), config);
     let name = "broker-a".parse().expect("valid");
     let mut changed = directory.changed();
     let mut connections = directory.connections();

@@ -98,7 +98,6 @@ impl Caller {
     }
 
     /// The caller of this node's own requests.
-    #[doc(hidden)]
     pub fn this_node(deadline: Instant) -> Self {
         Self {
             client_id: None,
@@ -139,7 +138,6 @@ impl Caller {
     }
 
     /// Returns when the caller loses the permissions that it was last authorized for.
-    #[doc(hidden)]
     pub async fn revoked(&self) -> Denial {
         match &self.access {
             Some(access) => access.revoked().await,

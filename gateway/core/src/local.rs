@@ -4,7 +4,6 @@ pub mod pull;
 
 use std::{
     pin::Pin,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -13,16 +12,13 @@ use proto::{
     BrokerName, ClientId, ConsumerGroup, Queue, QueueOffset, SendMessageRequest, Topic, admin,
     classic,
     hop_rpc::{Reader, ReportDenialsRequest, RoundResult, SendBatch},
-    remoting::PlainMessage,
     session::GroupSettings,
     v2,
 };
 use tonic::Status;
 
-#[doc(hidden)]
-pub use self::LeaderError as Miss;
 use self::pull::{ClassicPull, LocalPull};
-use crate::{Caller, TopicRoute, capacity::Capacity};
+use crate::{Caller, TopicRoute};
 
 /// The response stream of ReceiveMessage. Dropping it cancels the poll.
 ///
@@ -51,29 +47,17 @@ pub enum LeaderError {
     Unknown,
 }
 
-/// Independent plain sends of classic clients to one queue, in order.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct PlainAppend<'a> {
-    pub queue: &'a Queue,
-    /// At least one.
-    pub messages: Vec<&'a PlainMessage>,
-}
-
 /// The operations that only the leader of a broker group can perform, run on this node.
 ///
 /// They never forward: finding the leader is the gateway's job. On a node that is not the leader,
 /// an implementation must return [`LeaderError::NotLeader`] immediately.
+///
+/// The methods with a default are shortcuts through a replica on this node. The defaults are those of
+/// a node that has none.
 #[tonic::async_trait]
 pub trait Local: Send + Sync + 'static {
     /// The broker group that this node replicates; none on a NameServer.
     fn broker_name(&self) -> Option<&BrokerName>;
-
-    /// The budgets that the broker shares with its access point. Without them the access point has
-    /// its own.
-    fn capacity(&self) -> Option<Arc<Capacity>> {
-        None
-    }
 
     /// Stores the messages, all or none.
     async fn send_message(
@@ -175,68 +159,48 @@ pub trait Local: Send + Sync + 'static {
     /// Changes the lite topics that a client subscribes to.
     async fn sync_lite_subscription(
         &self,
-        _caller: &Caller,
-        _request: v2::SyncLiteSubscriptionRequest,
-    ) -> Result<v2::SyncLiteSubscriptionResponse, LeaderError> {
-        Err(NOT_LEADER)
-    }
+        caller: &Caller,
+        request: v2::SyncLiteSubscriptionRequest,
+    ) -> Result<v2::SyncLiteSubscriptionResponse, LeaderError>;
 
-    /// Runs an operation of a classic client.
+    /// Runs an operation of a classic client. `reader` is the origin of a pull, a commit or an offset
+    /// lookup.
     async fn classic(
-        &self,
-        _caller: &Caller,
-        _request: classic::Request,
-    ) -> Result<classic::Response, LeaderError> {
-        Err(NOT_LEADER)
-    }
-
-    /// Like [`Self::classic`], for a pull, a commit or an offset lookup of this reader.
-    #[doc(hidden)]
-    async fn classic_as_reader(
         &self,
         caller: &Caller,
         request: classic::Request,
-        _reader: Reader,
-    ) -> Result<classic::Response, LeaderError> {
-        self.classic(caller, request).await
-    }
+        reader: Reader,
+    ) -> Result<classic::Response, LeaderError>;
+
+    /// Takes the consumers that an access point has refused.
+    fn note_denials(&self, request: ReportDenialsRequest) -> Result<(), LeaderError>;
+
+    /// The read and write counts of this broker group's topics.
+    async fn queue_configs(
+        &self,
+        request: admin::ListQueueConfigsRequest,
+    ) -> Result<admin::ListQueueConfigsResponse, LeaderError>;
+
+    /// The options of consumer groups.
+    async fn group_options(
+        &self,
+        request: admin::ListGroupOptionsRequest,
+    ) -> Result<admin::ListGroupOptionsResponse, LeaderError>;
 
     /// Whether this node leads, so that [`Self::store_round`] takes the rounds of its own clients.
-    #[doc(hidden)]
     fn stores_rounds(&self) -> bool {
         false
     }
 
     /// Whether [`Self::store_round`] takes a batch for this queue, and does not leave it out.
-    #[doc(hidden)]
     fn stores_at_once(&self, _queue: &Queue) -> bool {
         false
     }
 
     /// Proposes a round's batches in the first poll. Those that it leaves unfinished are sent again
     /// through [`Self::classic`].
-    #[doc(hidden)]
     async fn store_round(&self, _batches: Vec<SendBatch>, _deadline: Instant) -> RoundResult {
         RoundResult::default()
-    }
-
-    /// Not called: an implementation outside RaftMQ gets all sends through [`Self::classic`].
-    fn accepts_plain(
-        &self,
-        _queue: &Queue,
-        _client_id: &dyn Fn() -> String,
-        _largest_body: usize,
-    ) -> bool {
-        false
-    }
-
-    /// Not called, like [`Self::accepts_plain`].
-    async fn append_plain(
-        &self,
-        appends: &[PlainAppend<'_>],
-        _deadline: Instant,
-    ) -> Vec<Result<Vec<(QueueOffset, u64)>, LeaderError>> {
-        vec![Err(NOT_LEADER); appends.len()]
     }
 
     /// When the replicas are far apart: how many unfinished rounds of sends another one may follow,
@@ -261,12 +225,6 @@ pub trait Local: Send + Sync + 'static {
         false
     }
 
-    /// The id of the topic that has this name on this replica, as its tickets report it.
-    /// A topic from before feature level 9 has only the low bits of its id there.
-    fn topic_id(&self, _topic: &Topic) -> Option<u32> {
-        None
-    }
-
     /// Tells the leader what this replica has served, so that a tool here sees it. Bounded by the deadline.
     async fn report_pulls(&self, _deadline: Instant) {}
 
@@ -276,37 +234,12 @@ pub trait Local: Send + Sync + 'static {
     }
 
     /// Whether `guards.lost_pulls` is on.
-    #[doc(hidden)]
     fn forces_rebalances(&self) -> bool {
         true
     }
 
     /// Logs and counts a rebalance that this node forces on a consumer.
-    #[doc(hidden)]
     fn note_forced_rebalance(&self, _group: &ConsumerGroup, _client: &str, _reason: &str) {}
-
-    /// Takes the consumers that an access point has refused.
-    #[doc(hidden)]
-    fn note_denials(&self, _request: ReportDenialsRequest) -> Result<(), LeaderError> {
-        Err(NOT_LEADER)
-    }
-
-    /// The read and write counts of this broker group's topics. The default reports none, like a
-    /// leader of an earlier release.
-    async fn queue_configs(
-        &self,
-        _request: admin::ListQueueConfigsRequest,
-    ) -> Result<admin::ListQueueConfigsResponse, LeaderError> {
-        Ok(admin::ListQueueConfigsResponse::default())
-    }
-
-    /// The options of consumer groups. The default reports none.
-    async fn group_options(
-        &self,
-        _request: admin::ListGroupOptionsRequest,
-    ) -> Result<admin::ListGroupOptionsResponse, LeaderError> {
-        Ok(admin::ListGroupOptionsResponse::default())
-    }
 }
 
 /// The [`Local`] of a node without data: every request is forwarded.
@@ -422,6 +355,41 @@ impl Local for NoLocal {
     }
 
     async fn group_settings(&self, _: &ConsumerGroup) -> Result<GroupSettings, LeaderError> {
+        Err(NOT_LEADER)
+    }
+
+    async fn sync_lite_subscription(
+        &self,
+        _: &Caller,
+        _: v2::SyncLiteSubscriptionRequest,
+    ) -> Result<v2::SyncLiteSubscriptionResponse, LeaderError> {
+        Err(NOT_LEADER)
+    }
+
+    async fn classic(
+        &self,
+        _: &Caller,
+        _: classic::Request,
+        _: Reader,
+    ) -> Result<classic::Response, LeaderError> {
+        Err(NOT_LEADER)
+    }
+
+    fn note_denials(&self, _: ReportDenialsRequest) -> Result<(), LeaderError> {
+        Err(NOT_LEADER)
+    }
+
+    async fn queue_configs(
+        &self,
+        _: admin::ListQueueConfigsRequest,
+    ) -> Result<admin::ListQueueConfigsResponse, LeaderError> {
+        Err(NOT_LEADER)
+    }
+
+    async fn group_options(
+        &self,
+        _: admin::ListGroupOptionsRequest,
+    ) -> Result<admin::ListGroupOptionsResponse, LeaderError> {
         Err(NOT_LEADER)
     }
 }

@@ -130,7 +130,7 @@ impl Security {
         self.transport.register_metrics(registry);
     }
 
-    /// Accepts clients and nodes, as [`listener::incoming_with_limit`] does.
+    /// Accepts clients and nodes, at most `connections` at a time.
     pub fn incoming(
         &self,
         listeners: Vec<TcpListener>,

@@ -4,11 +4,8 @@
 //! UNAVAILABLE with the outcome in the metadata; see [`proto::hop`].
 #![deny(clippy::wildcard_enum_match_arm)]
 
-#[doc(hidden)]
 pub mod batch;
-#[doc(hidden)]
 pub mod remoting;
-#[doc(hidden)]
 pub mod verification;
 
 use std::time::Duration;
@@ -173,7 +170,6 @@ impl From<Refusal> for v2::Status {
 
 /// A limit of this node that refuses a request. Not applied; retryable.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
-#[doc(hidden)]
 pub enum Overload {
     #[error(
         "the requests in progress at this access point have reached twice limits.send_bytes, or this connection's share of it"
@@ -241,7 +237,6 @@ pub(crate) fn is_busy(status: Option<&v2::Status>) -> bool {
 }
 
 /// Whether nothing was applied, and the same request may succeed soon or at another broker group.
-#[doc(hidden)]
 pub fn is_unavailable(status: Option<&v2::Status>) -> bool {
     status.is_some_and(|status| status.code() == Code::HaNotAvailable)
 }

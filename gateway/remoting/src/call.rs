@@ -7,12 +7,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crate::NodeKind;
 use gateway_core::{
     Caller,
     admin::Origin,
     auth::Access,
     capacity::{PollKind, PollShare},
-    remoting::{RemotingRoute, address_at, latency::Completed},
+    remoting::{Completed, RemotingRoute, address_at},
     status::remoting::{Rejection, ResponseStatus},
 };
 use proto::{
@@ -356,7 +357,7 @@ impl ReplyTo {
     }
 
     fn record(&self, server: &Server, response_code: i32) {
-        let Some(latencies) = server.latencies.get() else { return };
+        let NodeKind::Broker { latencies } = &server.node else { return };
 
         latencies.record_remoting(&Completed {
             request: code::name_of(self.code),

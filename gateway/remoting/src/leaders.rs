@@ -7,8 +7,7 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture};
 use gateway_core::{
-    Caller, Directory, Local, TopicRoute,
-    access_point::AccessPoint,
+    Caller, Directory, Gateway, Local, TopicRoute,
     forward::{
         forwarder::ForwardContext,
         operation::{
@@ -32,7 +31,7 @@ use tonic::metadata::MetadataMap;
 /// The part of a request's timeout that is reserved for the response when no leader is found.
 const RESPONSE_RESERVE: Duration = Duration::from_millis(300);
 
-pub(super) struct Leaders(pub(super) AccessPoint);
+pub(super) struct Leaders(pub(super) Gateway);
 
 impl Leaders {
     /// The broker group of this node; `None` on a NameServer.

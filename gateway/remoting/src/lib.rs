@@ -1,8 +1,6 @@
 //! The adapter for RocketMQ's classic remoting protocol. It ends at the access point: leaders get
 //! the operations of `raftmq.classic.v1`, or admin calls. See `docs/remoting.md`.
 //!
-//! This crate is no interface: programs use `gateway::remoting`.
-//!
 //! | module | purpose |
 //! |---|---|
 //! | `socket`, `writer` | read and write the frames of a connection |
@@ -41,20 +39,17 @@ mod writer;
 
 use std::{
     fmt, io,
-    sync::{Arc, OnceLock, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
 };
 
 use futures::{Stream, StreamExt};
 use gateway_core::{
-    Directory, Gateway, Io, Local, Protected,
-    access_point::AccessPoint,
-    layers::Values,
-    remoting::{RemotingConfig, RemotingRoute, latency::RequestLatencies},
+    Gateway, Io, Protected,
+    remoting::{RemotingConfig, RemotingRoute},
 };
 use proto::{admin::admin_server::Admin, users::users_server::Users};
 use tokio::{sync::Semaphore, task::JoinSet};
 
-pub use self::lost_pulls::service::PullService;
 use self::{
     clients::Clients,
     leaders::Leaders,
@@ -62,6 +57,7 @@ use self::{
     sends::lanes::Lanes,
     server::Server,
 };
+pub use self::{lost_pulls::service::PullService, server::NodeKind};
 
 /// Serves classic clients on the ports of a gateway.
 pub struct Remoting {
@@ -71,23 +67,25 @@ pub struct Remoting {
 
 impl Remoting {
     /// Serves clients through `gateway`, and tools through `admin` and `users`.
-    pub fn new<L: Local, D: Directory>(
+    pub fn new(
         config: RemotingConfig,
-        gateway: &Gateway<L, D>,
+        node: NodeKind,
+        gateway: &Gateway,
         admin: Arc<Protected<impl Admin>>,
         users: Arc<impl Users>,
     ) -> Self {
-        Self::erased(config, &gateway.access_point, admin, users)
+        Self::erased(config, node, gateway, admin, users)
     }
 
     fn erased(
         config: RemotingConfig,
-        access_point: &AccessPoint,
+        node: NodeKind,
+        gateway: &Gateway,
         admin: Arc<dyn Admin>,
         users: Arc<dyn Users>,
     ) -> Self {
-        let state = &access_point.inner;
-        let own_group = access_point.local().broker_name();
+        let state = &gateway.inner;
+        let own_group = gateway.local().broker_name();
         let clients = Clients::new(
             state.config.clients_max,
             own_group.filter(|_| config.route == RemotingRoute::Broker).cloned(),
@@ -95,15 +93,15 @@ impl Remoting {
         );
         let server = Server {
             config,
-            name_server_settings: OnceLock::new(),
+            node,
             authorizer: state.authorizer.clone(),
             capacity: Arc::clone(&state.capacity),
-            latencies: OnceLock::new(),
+
             clients,
             readers: Readers::default(),
-            replicas: Replicas::new(access_point.clone()),
+            replicas: Replicas::new(gateway.clone()),
             untrusted_bytes: Semaphore::new(socket::UNTRUSTED_BYTES),
-            leaders: Leaders(access_point.clone()),
+            leaders: Leaders(gateway.clone()),
             admin,
             users,
         };
@@ -111,15 +109,7 @@ impl Remoting {
         Self { lanes: Lanes::new(Arc::clone(&server)), server }
     }
 
-    /// Sets what `getNamesrvConfig` shows of a NameServer.
-    #[must_use]
-    pub fn with_name_server_settings(self, values: Values) -> Self {
-        self.server.name_server_settings.get_or_init(|| values);
-        self
-    }
-
     /// The service that a broker offers to the other replicas of its broker group.
-    #[doc(hidden)]
     pub fn pull_service(&self) -> PullService {
         PullService(Arc::clone(&self.server))
     }
@@ -163,11 +153,6 @@ impl Remoting {
             tokio::spawn(socket::serve(Arc::clone(&self.server), Arc::clone(&self.lanes), io));
         }
     }
-}
-
-/// Makes a server record the requests of its classic clients.
-pub fn measure_requests(remoting: &Remoting, latencies: Arc<RequestLatencies>) {
-    remoting.server.latencies.get_or_init(|| latencies);
 }
 
 impl fmt::Debug for Remoting {

@@ -1,12 +1,12 @@
 //! State shared by all remoting connections of an access point.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use gateway_core::{
     auth::Authorizer,
     capacity::Capacity,
     layers::Values,
-    remoting::{RemotingConfig, address_at, latency::RequestLatencies},
+    remoting::{RemotingConfig, RequestLatencies, address_at},
 };
 use proto::{
     BrokerName,
@@ -22,10 +22,19 @@ use super::{
     lost_pulls::{readers::Readers, replicas::Replicas},
 };
 
+/// The kind of server that runs the adapter.
+#[derive(Debug)]
+pub enum NodeKind {
+    /// Only brokers have metrics under RocketMQ's names.
+    Broker { latencies: Arc<RequestLatencies> },
+    /// `getNamesrvConfig` shows these settings. Those of a broker change, and come from its admin
+    /// service.
+    NameServer { settings: Values },
+}
+
 pub(super) struct Server {
     pub(super) config: RemotingConfig,
-    /// The settings of a NameServer. Those of a broker change, and come from `admin`.
-    pub(super) name_server_settings: OnceLock<Values>,
+    pub(super) node: NodeKind,
     pub(super) leaders: Leaders,
     /// Authorizes each call itself.
     pub(super) admin: Arc<dyn Admin>,
@@ -38,8 +47,6 @@ pub(super) struct Server {
     pub(super) replicas: Replicas,
     /// Bytes for large frames on connections where no user has signed a request yet.
     pub(super) untrusted_bytes: Semaphore,
-    /// Only brokers have metrics under RocketMQ's names.
-    pub(super) latencies: OnceLock<Arc<RequestLatencies>>,
 }
 
 impl Server {

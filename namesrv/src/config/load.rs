@@ -1,8 +1,8 @@
 //! Loads the settings from all layers and validates them.
 
 use gateway_core::{
-    internal::memory,
     layers::{Assignment, LayerError, Properties, assignments},
+    memory,
     server_config::ServerConfig,
 };
 

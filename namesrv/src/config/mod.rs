@@ -6,7 +6,7 @@
 
 mod args;
 mod load;
-pub(crate) mod settings;
+mod settings;
 
 use gateway_core::{
     RouteMode, SecurityConfig, auth::InvalidSetting, layers::LayerError, otlp, server_config,
@@ -14,11 +14,6 @@ use gateway_core::{
 use proto::address::{split_address, split_list};
 
 pub use self::{args::Args, settings::Settings};
-#[doc(hidden)]
-pub use crate::compat::{
-    Config, EffectiveConfig, Limits, OtlpConfig, RouteConfig, TlsFiles, TracingConfig, load,
-    load_with_warnings, print,
-};
 
 /// The settings are invalid. Nothing was started.
 #[derive(Debug, thiserror::Error)]
@@ -118,7 +113,7 @@ impl Settings {
 
     /// The addresses of `listen`, in order.
     pub(crate) fn listeners(&self) -> Vec<&str> {
-        listeners(&self.listen)
+        split_list(&self.listen).collect()
     }
 
     /// All NameServers of the cluster; only this one if `addresses` is empty.
@@ -127,8 +122,4 @@ impl Settings {
         let list: Vec<String> = listed.map(str::to_owned).collect();
         if list.is_empty() { vec![self.listeners()[0].to_owned()] } else { list }
     }
-}
-
-pub(crate) fn listeners(listen: &str) -> Vec<&str> {
-    split_list(listen).collect()
 }

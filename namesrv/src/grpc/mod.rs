@@ -1,6 +1,6 @@
 //! The NameServer's gRPC services, apart from the access point.
 
 mod registry;
-pub(crate) mod standbys;
+mod standbys;
 
-pub use registry::RegistryService;
+pub use self::{registry::RegistryService, standbys::StandbyService};

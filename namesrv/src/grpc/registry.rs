@@ -31,14 +31,10 @@ pub struct RegistryService {
 }
 
 impl RegistryService {
-    /// Serves `state`, and counts in `metrics`.
-    pub fn new(state: Arc<State>, metrics: Arc<Metrics>) -> Self {
-        Self { state, metrics, transport: Transport::default() }
-    }
-
-    /// Tells brokers when this transport's certificate expires.
-    pub(crate) fn with_transport(self, transport: Transport) -> Self {
-        Self { transport, ..self }
+    /// Serves `state`, counts in `metrics`, and tells brokers when the certificate of `transport`
+    /// expires.
+    pub fn new(state: Arc<State>, metrics: Arc<Metrics>, transport: Transport) -> Self {
+        Self { state, metrics, transport }
     }
 
     /// Records a node's report, and responds to it.

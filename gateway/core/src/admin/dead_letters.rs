@@ -5,10 +5,10 @@ use proto::admin::{
     ResendDeadLettersResponse,
 };
 
-use super::{Fanout, calls, merge::Responses};
+use super::{AdminFanout, calls, merge::Responses};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn redrive_dead_letters(
         &self,
         caller: &Caller,

@@ -9,7 +9,7 @@ use proto::{
 use tonic::Request;
 
 use super::{
-    Fanout,
+    AdminFanout,
     audit::changes::Change,
     calls::{self, Method},
     fanout::CALL_TIMEOUT,
@@ -37,11 +37,14 @@ pub(super) trait Rpc: Method + Sized {
         false
     }
 
-    fn route(fanout: &Fanout, request: Request<Self::Request>) -> RpcFuture<'_, Self::Response>;
+    fn route(
+        fanout: &AdminFanout,
+        request: Request<Self::Request>,
+    ) -> RpcFuture<'_, Self::Response>;
 
     fn route_at_broker<'a>(
         _local: &'a dyn Admin,
-        fanout: &'a Fanout,
+        fanout: &'a AdminFanout,
         request: Request<Self::Request>,
     ) -> RpcFuture<'a, Self::Response> {
         Self::route(fanout, request)
@@ -81,7 +84,7 @@ pub(super) struct Audit<M: Method> {
 /// | `leader(name)` | the leader of the named broker group, or of the only one. A leader that lacks the RPC rejects it |
 /// | `leader_or_empty(name)` | the leader of the named broker group. If it lacks the RPC, the response is empty |
 /// | `this_node(refusal)` | the broker that receives it. A NameServer responds with the refusal |
-/// | `custom(method)` | a method of [`Fanout`], which calls leaders and merges their responses |
+/// | `custom(method)` | a method of [`AdminFanout`], which calls leaders and merges their responses |
 macro_rules! declare {
     ($($name:ident {
         permissions: |$request:pat_param| $permissions:expr,
@@ -130,7 +133,7 @@ macro_rules! declare {
 
                 $(fn route_at_broker<'a>(
                     local: &'a dyn admin::admin_server::Admin,
-                    fanout: &'a Fanout,
+                    fanout: &'a AdminFanout,
                     request: Request<Self::Request>,
                 ) -> RpcFuture<'a, Self::Response> {
                     Box::pin($at_broker(local, fanout, request))
@@ -146,19 +149,19 @@ macro_rules! route {
     (this_node($refusal:expr)) => {
         const IS_NODE_LOCAL: bool = true;
 
-        fn route(_: &Fanout, _: Request<Self::Request>) -> RpcFuture<'_, Self::Response> {
+        fn route(_: &AdminFanout, _: Request<Self::Request>) -> RpcFuture<'_, Self::Response> {
             Box::pin(std::future::ready(Err(tonic::Status::failed_precondition($refusal))))
         }
     };
     (leader($broker_name:expr)) => {
-        declaration::route!(custom(Fanout::call_newer::<Self>, $broker_name));
+        declaration::route!(custom(AdminFanout::call_newer::<Self>, $broker_name));
     };
     (leader_or_empty($broker_name:expr)) => {
-        declaration::route!(custom(Fanout::call_if_known::<Self>, $broker_name));
+        declaration::route!(custom(AdminFanout::call_if_known::<Self>, $broker_name));
     };
     (custom($method:expr $(, $argument:expr)?)) => {
         fn route(
-            fanout: &Fanout,
+            fanout: &AdminFanout,
             request: Request<Self::Request>,
         ) -> RpcFuture<'_, Self::Response> {
             Box::pin(async move {

@@ -7,12 +7,12 @@ use proto::{
     admin::{ChangeRequest, ChangeResponse, Error, change_request::Change},
 };
 
-use super::{Fanout, calls, merge::Responses};
+use super::{AdminFanout, calls, merge::Responses};
 use crate::Caller;
 
 type Answers = [(BrokerName, Result<ChangeResponse, Error>)];
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn delete(
         &self,
         caller: &Caller,

@@ -28,13 +28,16 @@ pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Upper bound for a call that waits for an object store.
 pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The implementation of [`super::AdminFanout`].
-pub(crate) struct Fanout {
+/// Implements `raftmq.admin.v1.Admin` and `raftmq.users.v1.Users` by calling the leaders of the
+/// broker groups. It needs no local broker.
+#[derive(Debug)]
+pub struct AdminFanout {
     pub(super) forwarder: Forwarder,
 }
 
-impl Fanout {
-    pub(super) fn new(transport: Transport, directory: Arc<dyn Directory>) -> Self {
+impl AdminFanout {
+    /// Finds leaders in `directory`, and connects through `transport`.
+    pub fn new(transport: Transport, directory: Arc<impl Directory>) -> Self {
         Self { forwarder: Forwarder::without_broker(transport, directory) }
     }
 

@@ -7,10 +7,10 @@ use proto::admin::{
     PutGroupOptionsResponse,
 };
 
-use super::{Fanout, calls, settings::next_version};
+use super::{AdminFanout, calls, settings::next_version};
 use crate::{Caller, forward::operation::group_options::ListGroupOptions};
 
-impl Fanout {
+impl AdminFanout {
     /// The highest version of each group's options, sorted by name.
     pub(super) async fn group_options(
         &self,

@@ -5,10 +5,10 @@ use proto::admin::{
     ReleaseHandoverResponse,
 };
 
-use super::{Fanout, calls, fanout::rejected, merge::Responses, newer_calls::IfKnown};
+use super::{AdminFanout, calls, fanout::rejected, merge::Responses, newer_calls::IfKnown};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn handovers(
         &self,
         caller: &Caller,

@@ -9,7 +9,7 @@ use proto::admin::{
     TrafficSample,
 };
 
-use super::{Fanout, calls, fanout::chosen, merge::Responses};
+use super::{AdminFanout, calls, fanout::chosen, merge::Responses};
 use crate::Caller;
 
 /// Messages in a page, at most.
@@ -17,7 +17,7 @@ const PAGE_MESSAGES: usize = 1000;
 /// A page takes no further message once its bodies have this many bytes.
 const PAGE_BYTES: usize = 16 << 20;
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn stats(
         &self,
         caller: &Caller,

@@ -6,10 +6,10 @@ use proto::admin::{
     ListQuotasResponse, ListTopicsRequest, ListTopicsResponse,
 };
 
-use super::{Fanout, calls, merge};
+use super::{AdminFanout, calls, merge};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn list_topics(
         &self,
         caller: &Caller,

@@ -10,10 +10,10 @@ use proto::{
     limits::LITE_TOPICS_LISTED,
 };
 
-use super::{Fanout, calls, merge::Responses};
+use super::{AdminFanout, calls, merge::Responses};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     /// The highest version of each attribute set, sorted by kind and name.
     pub(super) async fn attributes(
         &self,

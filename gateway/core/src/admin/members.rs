@@ -9,10 +9,10 @@ use proto::{
     },
 };
 
-use super::{Fanout, calls, fanout::chosen};
+use super::{AdminFanout, calls, fanout::chosen};
 use crate::{Caller, GroupView};
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn change_members(
         &self,
         caller: &Caller,

@@ -16,7 +16,7 @@ use proto::{
     tag_hash,
 };
 
-use super::{Fanout, calls, fanout::rejected, merge::Responses};
+use super::{AdminFanout, calls, fanout::rejected, merge::Responses};
 use crate::{
     Caller, TopicRoute,
     routing::{
@@ -29,7 +29,7 @@ use crate::{
 /// How far the clock of an operator's machine may be ahead.
 const CLOCK_SKEW: Duration = Duration::from_secs(60);
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn import(
         &self,
         caller: &Caller,

@@ -13,9 +13,8 @@
 //! A node that is itself one of the leaders takes the same steps, over a connection in memory.
 //!
 //! A new RPC needs its messages in `admin.proto`, its declaration, and its implementation in the
-//! broker. If it merges the responses of several leaders, it also needs a method of `Fanout`.
+//! broker. If it merges the responses of several leaders, it also needs a method of `AdminFanout`.
 
-#[doc(hidden)]
 pub mod audit;
 mod calls;
 mod dead_letters;
@@ -48,7 +47,6 @@ mod retries;
 mod rights_test;
 mod rollouts;
 mod rpcs;
-mod service;
 mod settings;
 mod specs;
 mod subscriptions;
@@ -61,11 +59,11 @@ mod users;
 mod wrappers;
 
 pub use self::{
-    audit::{Origin, audit_backup},
+    audit::{Origin, audit_backup, audit_broker_change},
+    declaration::AdminRequest,
+    fanout::AdminFanout,
     nodes::NodeAdmin,
-    official::OfficialAdmin,
     protected::Protected,
-    service::AdminFanout,
     switch::AdminSwitch,
 };
-pub(crate) use self::{declaration::request_limit, fanout::Fanout, wrappers::DynAdmin};
+pub(crate) use self::{declaration::request_limit, official::OfficialAdmin, wrappers::DynAdmin};

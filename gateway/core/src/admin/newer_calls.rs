@@ -7,7 +7,7 @@ use proto::{BrokerName, admin::Error};
 use tonic::{Code, Request, Status, transport::Channel};
 
 use super::{
-    Fanout,
+    AdminFanout,
     calls::Call,
     fanout::{chosen, rejected},
 };
@@ -20,7 +20,7 @@ fn too_old() -> String {
     format!("its leader {} without this feature", Cause::EarlierRelease)
 }
 
-impl Fanout {
+impl AdminFanout {
     /// Reads from the leader of one broker group. The response is empty if it lacks the call.
     pub(super) async fn call_if_known<O: Call<Response: Default>>(
         &self,

@@ -27,7 +27,7 @@ pub struct NodeAdmin {
 
 impl NodeAdmin {
     /// Connects through `transport`.
-    pub fn with_transport(transport: Transport) -> Self {
+    pub fn new(transport: Transport) -> Self {
         Self { channels: Channels::new(transport) }
     }
 

@@ -9,12 +9,12 @@ use proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Fanout, fanout::caller};
+use super::{AdminFanout, fanout::caller};
 
 /// The status of all groups: this node's own from its local state, the others from the directory.
 pub(super) async fn cluster_status(
     local: &dyn Admin,
-    fanout: &Fanout,
+    fanout: &AdminFanout,
     request: Request<ClusterStatusRequest>,
 ) -> Result<Response<ClusterStatusResponse>, Status> {
     let caller = caller(&request);
@@ -33,7 +33,7 @@ pub(super) async fn cluster_status(
 /// Serves this node's own group locally where possible, instead of querying its leader.
 pub(super) async fn query_messages(
     local: &dyn Admin,
-    fanout: &Fanout,
+    fanout: &AdminFanout,
     request: Request<QueryMessagesRequest>,
 ) -> Result<Response<QueryMessagesResponse>, Status> {
     let own = query_local(local, request.get_ref()).await?;

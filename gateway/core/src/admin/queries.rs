@@ -13,13 +13,13 @@ use proto::{
 };
 
 use super::{
-    Fanout, calls,
+    AdminFanout, calls,
     fanout::{chosen, rejected},
     merge::Responses,
 };
 use crate::{Caller, status::Refusal};
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn reset(
         &self,
         caller: &Caller,

@@ -13,10 +13,10 @@ use proto::{
     queues::SUBSCRIPTIONS_PER_REQUEST,
 };
 
-use super::{Fanout, calls, merge, merge::Responses};
+use super::{AdminFanout, calls, merge, merge::Responses};
 use crate::{Caller, forward::operation::queues::QueueConfigs};
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn queue_configs(
         &self,
         caller: &Caller,

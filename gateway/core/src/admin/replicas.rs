@@ -15,14 +15,14 @@ use proto::{
 use tokio::time::timeout;
 use tonic::{Code, Request, Status, transport::Channel};
 
-use super::{Fanout, fanout::chosen, unreached};
+use super::{AdminFanout, fanout::chosen, unreached};
 use crate::{Caller, MemberView, auth::Access, forward::channels::Lane};
 
 /// A replica that takes longer is reported as unknown, so that it does not delay the others.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
 const EARLIER_RELEASE: &str = "releases before 0.1.3 do not report their settings";
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn compare_replicas(
         &self,
         caller: &Caller,

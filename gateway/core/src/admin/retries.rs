@@ -6,10 +6,10 @@ use proto::{
     remoting,
 };
 
-use super::{Fanout, calls, fanout::rejected, merge::Responses};
+use super::{AdminFanout, calls, fanout::rejected, merge::Responses};
 use crate::{Caller, status::Refusal};
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn skip_retries(
         &self,
         caller: &Caller,

@@ -2,10 +2,10 @@
 
 use proto::admin::{Error, ReleaseRolloutRequest, ReleaseRolloutResponse};
 
-use super::{Fanout, calls, merge::Responses};
+use super::{AdminFanout, calls, merge::Responses};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn release_rollout(
         &self,
         caller: &Caller,

@@ -10,7 +10,7 @@ use proto::{
 };
 
 use super::{
-    Fanout,
+    AdminFanout,
     audit::changes::{self, Change, Subject},
     declaration::declare,
     fanout::STORE_TIMEOUT,
@@ -29,7 +29,7 @@ declare! {
             changes.filter(|_| !r.dry_run).collect::<Vec<_>>()
         },
         limit: Limit::LARGE,
-        route: custom(Fanout::alter),
+        route: custom(AdminFanout::alter),
     }
     ListSpecs {
         permissions: |r| {
@@ -42,7 +42,7 @@ declare! {
             let is_unnamed = r.topic.is_empty() && r.group.is_empty();
             is_unnamed || r.all_topics || r.all_groups || r.with_lagging
         },
-        route: custom(Fanout::specs),
+        route: custom(AdminFanout::specs),
     }
     PutAttributes {
         permissions: |r| permissions::put_attributes(r.attributes.as_ref()),
@@ -52,12 +52,12 @@ declare! {
             let kind = changes::kind(attributes.kind());
             Change::new("PutAttributes", subject, kind, &attributes.name)
         },
-        route: custom(Fanout::set_attributes),
+        route: custom(AdminFanout::set_attributes),
     }
     ListAttributes {
         permissions: |r| [permissions::named(r.kind(), &r.name, GET.or(PUT))],
         lists_all: |r| r.kind() == admin::LimitedKind::Unspecified,
-        route: custom(Fanout::attributes),
+        route: custom(AdminFanout::attributes),
     }
     Change {
         permissions: |r| [permissions::change(r.change.as_ref())],
@@ -67,12 +67,12 @@ declare! {
             matches!(&r.change, Some(admin::change_request::Change::PutQuota(quota))
                 if quota.kind() == admin::LimitedKind::Client)
         },
-        route: custom(Fanout::apply_change),
+        route: custom(AdminFanout::apply_change),
     }
     ListQuotas {
         permissions: |_| [Permission::cluster(GET)],
         lists_all: |_| true,
-        route: custom(Fanout::list_quotas),
+        route: custom(AdminFanout::list_quotas),
     }
 }
 
@@ -86,24 +86,24 @@ declare! {
         limit: Limit::LARGE,
         // A retry would be refused for the topic that the first attempt created.
         is_idempotent: |r| !r.create_only,
-        route: custom(Fanout::put),
+        route: custom(AdminFanout::put),
     }
     UpdateTopic {
         permissions: |r| [Permission::topic(&r.topic, PUT)],
         audit: |r| Change::topic("UpdateTopic", &r.topic),
         limit: Limit::LARGE,
         is_idempotent: |r| !r.route.as_ref().is_some_and(|route| route.create_only),
-        route: custom(Fanout::update),
+        route: custom(AdminFanout::update),
     }
     ListTopics {
         permissions: |_| [],
         filter: filters::topics,
         lists_all: |_| true,
-        route: custom(Fanout::list_topics),
+        route: custom(AdminFanout::list_topics),
     }
     DescribeTopic {
         permissions: |r| [Permission::topic(&r.topic, GET.or(PUT))],
-        route: custom(Fanout::describe_topic),
+        route: custom(AdminFanout::describe_topic),
     }
     ListQueueConfigs {
         permissions: |r| {
@@ -113,14 +113,14 @@ declare! {
         },
         filter: filters::queue_configs,
         lists_all: |r| r.topic.is_empty(),
-        route: custom(Fanout::queue_configs),
+        route: custom(AdminFanout::queue_configs),
     }
     ListLiteTopics {
         permissions: |r| {
             let group = (!r.group.is_empty()).then(|| Permission::group(&r.group, GET));
             group.into_iter().chain([Permission::topic(&r.topic, GET)])
         },
-        route: custom(Fanout::lite_topics),
+        route: custom(AdminFanout::lite_topics),
     }
     PreviewRetention {
         permissions: |r| match r.topic.as_str() {
@@ -128,14 +128,14 @@ declare! {
             topic => [Permission::topic(topic, GET.or(PUT))],
         },
         lists_all: |r| r.topic.is_empty(),
-        route: custom(Fanout::expiring),
+        route: custom(AdminFanout::expiring),
     }
     PreviewDeletion {
         permissions: |r| match r.group.as_str() {
             "" => [Permission::topic(&r.topic, GET.or(PUT).or(DELETE))],
             group => [Permission::group(group, GET.or(DELETE))],
         },
-        route: custom(Fanout::deletion_counts),
+        route: custom(AdminFanout::deletion_counts),
     }
 }
 
@@ -149,13 +149,13 @@ declare! {
             let name = r.config.as_ref().map_or("", |config| &config.group);
             Change::group("PutGroup", Subject::Group, name)
         },
-        route: custom(Fanout::set_group_config),
+        route: custom(AdminFanout::set_group_config),
     }
     ListGroups {
         permissions: |_| [],
         filter: filters::groups,
         lists_all: |_| true,
-        route: custom(Fanout::list_groups),
+        route: custom(AdminFanout::list_groups),
     }
     PutGroupOptions {
         permissions: |r| permissions::put_group_options(r.options.as_ref()),
@@ -163,13 +163,13 @@ declare! {
             let name = r.options.as_ref().map_or("", |options| &options.group);
             Change::group("PutGroupOptions", Subject::GroupOptions, name)
         },
-        route: custom(Fanout::set_group_options),
+        route: custom(AdminFanout::set_group_options),
     }
     ListGroupOptions {
         permissions: |r| (!r.group.is_empty()).then(|| Permission::group(&r.group, GET.or(PUT))),
         filter: filters::group_options,
         lists_all: |r| r.group.is_empty(),
-        route: custom(Fanout::group_options),
+        route: custom(AdminFanout::group_options),
     }
     AddSubscriptions {
         permissions: |_| [Permission::cluster(UPDATE)],
@@ -177,7 +177,7 @@ declare! {
         // Leaders send it without one. It does no more than a consumer's first commit.
         needs_operator_token: false,
         limit: Limit::LARGE,
-        route: custom(Fanout::add_subscriptions),
+        route: custom(AdminFanout::add_subscriptions),
     }
     ListSubscriptions {
         permissions: |r| {
@@ -186,11 +186,11 @@ declare! {
             topic.into_iter().chain(group)
         },
         filter: filters::subscriptions,
-        route: custom(Fanout::subscriptions),
+        route: custom(AdminFanout::subscriptions),
     }
     GroupProgress {
         permissions: |r| permissions::position(&r.group, &r.topic),
-        route: custom(Fanout::progress),
+        route: custom(AdminFanout::progress),
     }
     ResetOffsets {
         permissions: |r| {
@@ -199,32 +199,32 @@ declare! {
         audit: |r| Change::group("ResetOffsets", Subject::Offsets, &r.group),
         // A second reset would undo the progress made in between.
         is_idempotent: |_| false,
-        route: custom(Fanout::reset),
+        route: custom(AdminFanout::reset),
     }
     ListInFlight {
         permissions: |r| [Permission::group(&r.group, GET)],
-        route: custom(Fanout::in_flight),
+        route: custom(AdminFanout::in_flight),
     }
     ListHandovers {
         permissions: |r| match r.group.as_str() {
             "" => vec![Permission::topic(&r.topic, GET)],
             group => permissions::position(group, &r.topic),
         },
-        route: custom(Fanout::handovers),
+        route: custom(AdminFanout::handovers),
     }
     ReleaseHandover {
         permissions: |r| {
             [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
         },
         audit: |r| Change::group("ReleaseHandover", Subject::Task, &r.group),
-        route: custom(Fanout::release),
+        route: custom(AdminFanout::release),
     }
     ReleaseRollout {
         permissions: |r| {
             [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
         },
         audit: |r| Change::group("ReleaseRollout", Subject::Task, &r.group),
-        route: custom(Fanout::release_rollout),
+        route: custom(AdminFanout::release_rollout),
     }
     SkipRetries {
         permissions: |r| {
@@ -238,7 +238,7 @@ declare! {
         is_idempotent: |r| r.dry_run,
         // The timers of all topics are stored together, by due time.
         lists_all: |_| true,
-        route: custom(Fanout::skip_retries),
+        route: custom(AdminFanout::skip_retries),
     }
     RedriveDeadLetters {
         permissions: |r| permissions::redrive(r),
@@ -248,14 +248,14 @@ declare! {
         },
         // A retry would exceed the maximum, and would not count the first attempt.
         is_idempotent: |_| false,
-        route: custom(Fanout::redrive_dead_letters),
+        route: custom(AdminFanout::redrive_dead_letters),
     }
     ResendDeadLetters {
         permissions: |r| [Permission::group(&r.group, UPDATE)],
         audit: |r| Change::group("ResendDeadLetters", Subject::Task, &r.group),
         // A retry would not count the dead letters of the first attempt.
         is_idempotent: |_| false,
-        route: custom(Fanout::resend_dead_letters),
+        route: custom(AdminFanout::resend_dead_letters),
     }
 }
 
@@ -266,22 +266,22 @@ declare! {
             Some(By::Key(_) | By::MessageId(_)) => [Permission::topic(&r.topic, SUB.or(GET))],
             _ => [Permission::topic(&r.topic, GET)],
         },
-        route: custom(Fanout::query_leaders),
+        route: custom(AdminFanout::query_leaders),
         route_at_broker: own_group::query_messages,
     }
     BrowseMessages {
         permissions: |r| [Permission::topic(&r.topic, GET)],
-        route: custom(Fanout::browse),
+        route: custom(AdminFanout::browse),
     }
     ScanMessages {
         permissions: |r| {
             [Permission::topic(r.query.as_ref().map_or("", |query| &query.topic), GET)]
         },
-        route: custom(Fanout::scan),
+        route: custom(AdminFanout::scan),
     }
     TrackMessage {
         permissions: |r| [Permission::topic(&r.topic, GET)],
-        route: custom(Fanout::track),
+        route: custom(AdminFanout::track),
     }
     TrackRetries {
         permissions: |r| [Permission::topic(&r.topic, GET)],
@@ -289,13 +289,13 @@ declare! {
     }
     QueryTraces {
         permissions: |r| [Permission::topic(&r.topic, GET)],
-        route: custom(Fanout::traces),
+        route: custom(AdminFanout::traces),
     }
     ImportMessages {
         // It does no more than a producer.
         permissions: |r| [Permission::topic(&r.topic, PUB)],
         limit: Limit { bytes: 24 * MIB, entries: 4 * import::MESSAGES },
-        route: custom(Fanout::import),
+        route: custom(AdminFanout::import),
     }
     ResendMessage {
         permissions: |r| {
@@ -304,7 +304,7 @@ declare! {
         audit: |r| Change::group("ResendMessage", Subject::Task, &r.group),
         // Each attempt delivers the message once more.
         is_idempotent: |_| false,
-        route: custom(Fanout::resend),
+        route: custom(AdminFanout::resend),
     }
     PurgeMessages {
         permissions: |r| [Permission::topic(&r.topic, DELETE)],
@@ -314,13 +314,13 @@ declare! {
         },
         // A retry would not count the messages that the first attempt deleted.
         is_idempotent: |r| r.dry_run,
-        route: custom(Fanout::purge),
+        route: custom(AdminFanout::purge),
     }
     ListTimers {
         permissions: |r| [Permission::topic(&r.topic, GET)],
         // The timers of all topics are stored together, by due time.
         lists_all: |_| true,
-        route: custom(Fanout::timers),
+        route: custom(AdminFanout::timers),
     }
     ListTransactions {
         permissions: |r| match r.topic.as_str() {
@@ -328,7 +328,7 @@ declare! {
             topic => [Permission::topic(topic, GET)],
         },
         lists_all: |r| r.topic.is_empty(),
-        route: custom(Fanout::transactions),
+        route: custom(AdminFanout::transactions),
     }
     ResolveTransaction {
         permissions: |_| [Permission::cluster(UPDATE)],
@@ -338,12 +338,12 @@ declare! {
             Change::new(action, Subject::Transaction, "Transaction", &r.transaction_id)
                 .only_at(id.as_ref().map_or("", |id| id.broker.as_str()))
         },
-        route: custom(Fanout::resolve_transaction),
+        route: custom(AdminFanout::resolve_transaction),
     }
     ListPending {
         permissions: |_| [Permission::cluster(GET)],
         lists_all: |_| true,
-        route: custom(Fanout::pending),
+        route: custom(AdminFanout::pending),
     }
     ReadPending {
         permissions: |r| [Permission::topic(&r.topic, GET)],
@@ -358,7 +358,7 @@ declare! {
         permissions: |_| [],
         filter: filters::connections,
         lists_all: |_| true,
-        route: custom(Fanout::list_connections),
+        route: custom(AdminFanout::list_connections),
     }
     DescribeClients {
         permissions: |r| match r.group.as_str() {
@@ -377,7 +377,7 @@ declare! {
         },
         filter: filters::stats,
         lists_all: |r| r.topic.is_empty() && (r.with_topics || (r.with_groups && r.group.is_empty())),
-        route: custom(Fanout::stats),
+        route: custom(AdminFanout::stats),
     }
     GetTraffic {
         permissions: |r| match r.kind() {
@@ -393,17 +393,17 @@ declare! {
 declare! {
     ClusterStatus {
         permissions: |_| [],
-        route: custom(Fanout::cluster_status),
+        route: custom(AdminFanout::cluster_status),
         route_at_broker: own_group::cluster_status,
     }
     RaftStatus {
         permissions: |_| [Permission::cluster(GET)],
-        route: custom(Fanout::raft_status_of),
+        route: custom(AdminFanout::raft_status_of),
     }
     DescribeReplicas {
         permissions: |_| [],
         filter: filters::replicas,
-        route: custom(Fanout::compare_replicas),
+        route: custom(AdminFanout::compare_replicas),
     }
     TransferLeader {
         permissions: |_| [Permission::cluster(UPDATE)],
@@ -412,7 +412,7 @@ declare! {
         is_idempotent: |_| false,
         // The leader first records the traffic of all tenants.
         lists_all: |_| true,
-        route: custom(Fanout::transfer_leader),
+        route: custom(AdminFanout::transfer_leader),
     }
     ChangeMembership {
         permissions: |_| [Permission::cluster(UPDATE)],
@@ -420,7 +420,7 @@ declare! {
             let action = changes::membership_action(r.change.as_ref());
             Change::broker(action, Subject::Members, &r.broker_name)
         },
-        route: custom(Fanout::change_members),
+        route: custom(AdminFanout::change_members),
     }
     Drain {
         permissions: |_| [Permission::cluster(UPDATE)],

@@ -7,7 +7,7 @@ use proto::{
 };
 
 use super::{
-    Fanout, calls,
+    AdminFanout, calls,
     fanout::{chosen, rejected},
     merge::Responses,
 };
@@ -18,7 +18,7 @@ pub(super) fn next_version(known: u64) -> u64 {
     clock::wall_now().0.max(known + 1)
 }
 
-impl Fanout {
+impl AdminFanout {
     /// Applies a change. The target of a deletion is reported absent only if no group has it.
     pub(super) async fn apply_change(
         &self,

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, btree_map::Entry};
 
 use proto::admin::{Error, GroupSubscription, ListSubscriptionsRequest, ListSubscriptionsResponse};
 
-use super::{Fanout, calls, fanout::rejected, merge::Responses};
+use super::{AdminFanout, calls, fanout::rejected, merge::Responses};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn subscriptions(
         &self,
         caller: &Caller,

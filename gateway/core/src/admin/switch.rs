@@ -2,35 +2,31 @@
 //! to the leaders.
 
 use proto::{admin::admin_server::Admin, hop};
+use std::sync::Arc;
 use tonic::Request;
 
-use super::{AdminFanout, Fanout, audit::audited, declaration::Rpc};
+use super::{AdminFanout, audit::audited, declaration::Rpc};
 use crate::{Directory, delegate::RpcFuture, transport::Transport};
 
 /// Routes forwarded calls to `local`, and other calls to the leaders.
 #[derive(Debug)]
-pub struct AdminSwitch<A, D> {
+pub struct AdminSwitch<A> {
     pub(super) local: A,
-    pub(super) fanout: AdminFanout<D>,
+    pub(super) fanout: AdminFanout,
 }
 
-impl<A: Admin, D: Directory> AdminSwitch<A, D> {
+impl<A: Admin> AdminSwitch<A> {
     /// `local` executes calls on this node only. If it is not the leader, it rejects leader-only
     /// calls with [`crate::status::refusal`].
-    pub fn new(local: A, directory: D) -> Self {
-        Self::with_transport(Transport::default(), local, directory)
-    }
-
-    /// Like [`Self::new`], but connects through `transport`.
-    pub fn with_transport(transport: Transport, local: A, directory: D) -> Self {
-        Self { local, fanout: AdminFanout::with_transport(transport, directory) }
+    pub fn new(transport: Transport, local: A, directory: Arc<impl Directory>) -> Self {
+        Self { local, fanout: AdminFanout::new(transport, directory) }
     }
 }
 
 /// Audits a call, and runs or routes it. `local` is the service of this node's broker, if any.
 pub(super) fn dispatch<'a, R: Rpc>(
     local: Option<&'a dyn Admin>,
-    fanout: &'a Fanout,
+    fanout: &'a AdminFanout,
     request: Request<R::Request>,
 ) -> RpcFuture<'a, R::Response> {
     let is_forwarded = request.metadata().contains_key(hop::HOP);

@@ -11,7 +11,7 @@ use proto::{
 };
 
 use super::{
-    Fanout,
+    AdminFanout,
     fanout::{chosen, rejected},
 };
 use crate::{
@@ -86,7 +86,7 @@ impl TopicVersions {
     }
 }
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn versions(
         &self,
         caller: &Caller,

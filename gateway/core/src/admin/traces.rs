@@ -6,10 +6,10 @@ use proto::{
     trace,
 };
 
-use super::{Fanout, calls, fanout::rejected};
+use super::{AdminFanout, calls, fanout::rejected};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     /// Clients write their traces to any broker group, so all are asked. One that fails is a gap in
     /// the timeline.
     pub(super) async fn traces(

@@ -8,10 +8,10 @@ use proto::{
     },
 };
 
-use super::{Fanout, calls};
+use super::{AdminFanout, calls};
 use crate::{Caller, status::Refusal};
 
-impl Fanout {
+impl AdminFanout {
     /// Lists the transactions of every broker group, or of the one that the `after` cursor names.
     pub(super) async fn transactions(
         &self,

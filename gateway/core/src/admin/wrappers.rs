@@ -6,14 +6,11 @@ use proto::admin::{self, admin_server::Admin};
 use tonic::Request;
 
 use super::{
-    AdminFanout, Fanout, calls,
+    AdminFanout, calls,
     protected::{Protected, protect},
     switch::{AdminSwitch, dispatch},
 };
-use crate::{
-    Directory,
-    delegate::{RpcFuture, delegate},
-};
+use crate::delegate::{RpcFuture, delegate};
 
 /// tonic's server needs a sized service. With a generic one, it would be compiled again in the
 /// broker and in the NameServer.
@@ -32,7 +29,7 @@ macro_rules! wrappers {
 
             fn dispatch<'a>(
                 local: Option<&'a dyn Admin>,
-                fanout: &'a Fanout,
+                fanout: &'a AdminFanout,
                 request: Request<admin::$request>,
             ) -> RpcFuture<'a, admin::$response> {
                 dispatch::<Self>(local, fanout, request)
@@ -47,18 +44,18 @@ macro_rules! wrappers {
             )*}
         }
 
-        impl<A: Admin, D: Directory> Admin for AdminSwitch<A, D> {
+        impl<A: Admin> Admin for AdminSwitch<A> {
             delegate! {$(
                 fn $rpc(this, request: admin::$request) -> admin::$response {
-                    calls::$name::dispatch(Some(&this.local), &this.fanout.inner, request)
+                    calls::$name::dispatch(Some(&this.local), &this.fanout, request)
                 }
             )*}
         }
 
-        impl<D: Directory> Admin for AdminFanout<D> {
+        impl Admin for AdminFanout {
             delegate! {$(
                 fn $rpc(this, request: admin::$request) -> admin::$response {
-                    calls::$name::dispatch(None, &this.inner, request)
+                    calls::$name::dispatch(None, this, request)
                 }
             )*}
         }

@@ -158,7 +158,6 @@ impl Access {
     }
 
     /// False if every request of this principal is refused, whatever it holds.
-    #[doc(hidden)]
     pub fn is_known(&self) -> bool {
         !self.enforced || self.decide(&[], None).is_ok()
     }
@@ -192,13 +191,11 @@ impl Access {
     }
 
     /// Whether the request has been through [`Self::authorize`], which has reported any denial.
-    #[doc(hidden)]
     pub fn was_authorized(&self) -> bool {
         self.permissions.is_some()
     }
 
     /// Whether the request was authorized, and no user has changed since.
-    #[doc(hidden)]
     pub fn is_current(&self) -> bool {
         !self.enforced
             || (self.permissions.is_some() && self.generation == self.users().generation())
@@ -274,7 +271,6 @@ impl Access {
         Some(Grant { user, key_id, source, operation, permissions })
     }
 
-    #[doc(hidden)]
     pub fn encoded_grant(&self) -> Option<Bytes> {
         Some(self.grant()?.encode_to_vec().into())
     }
@@ -289,7 +285,6 @@ impl Access {
     }
 
     /// In enforce mode, the user that this node authenticated.
-    #[doc(hidden)]
     pub fn enforced_user(&self) -> Option<&Arc<str>> {
         self.tenant().filter(|_| !self.forwarded)
     }

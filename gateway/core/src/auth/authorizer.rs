@@ -59,7 +59,6 @@ impl Authorizer {
     }
 
     /// Whether `auth.mode` is `enforce`.
-    #[doc(hidden)]
     pub fn enforces(&self) -> bool {
         self.enforce
     }

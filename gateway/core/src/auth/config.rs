@@ -28,7 +28,6 @@ pub enum AuthMode {
 crate::declare_settings! {
     /// The `auth` table.
     #[derive(PartialEq, Eq)]
-    #[non_exhaustive]
     pub struct AuthConfig in auth {
         mode: AuthMode = AuthMode::Off, keys::MODE.doc;
         secret_file: PathBuf = PathBuf::new(), keys::SECRET_FILE.doc;

@@ -1,7 +1,5 @@
 //! The documentation of the security settings that both servers have.
 
-#[doc(hidden)]
-pub use crate::compat::keys::AUTH_KEYS;
 use crate::layers::{Key, key};
 
 pub const MODE: Key = key(

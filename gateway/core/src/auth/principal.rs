@@ -6,7 +6,6 @@ use proto::users::Permission;
 
 /// Why a request is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Denial {
     #[error("authentication failed: the request is not signed; set an access key and a secret key")]
     NoCredentials,

@@ -63,17 +63,12 @@ pub struct UserStore {
     pub(super) table: watch::Sender<Table>,
 }
 
-/// Takes a standby's records in place of those of its leader, which is out of reach.
-pub fn confirm_users(
-    users: &UserStore,
-    group: &BrokerName,
-    cluster: &str,
-    records: Vec<Arc<Record>>,
-) {
-    users.put(Some(group.clone()), cluster, records, true);
-}
-
 impl UserStore {
+    /// Takes a standby's records in place of those of its leader, which is out of reach.
+    pub fn confirm(&self, group: &BrokerName, cluster: &str, records: Vec<Arc<Record>>) {
+        self.put(Some(group.clone()), cluster, records, true);
+    }
+
     /// Sets the records of this node's own replica.
     pub fn set_own(&self, cluster: &str, records: Vec<Arc<Record>>) {
         self.put(None, cluster, records, true);

@@ -1,11 +1,9 @@
 //! The limits on what clients can make a node hold: requests, responses and long polls.
 //! docs/operations/limits.md has the rules.
 
-#[doc(hidden)]
 pub mod account;
 mod budget;
 mod polls;
-#[doc(hidden)]
 pub mod shares;
 
 use std::{fmt, sync::Arc};
@@ -45,11 +43,6 @@ impl Capacity {
         })
     }
 
-    /// For an access point that is given no limits.
-    pub(crate) fn with_defaults() -> Arc<Self> {
-        Self::new(100_000, 64 << 20, 256 << 20)
-    }
-
     /// The budget of `limits.receive_bytes`.
     pub fn responses(&self) -> &Arc<Budget> {
         &self.responses
@@ -61,7 +54,6 @@ impl Capacity {
     }
 
     /// The accounts of a new connection.
-    #[doc(hidden)]
     pub fn accounts(&self) -> Accounts {
         Accounts {
             requests: Account::new(&self.requests),

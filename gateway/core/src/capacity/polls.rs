@@ -10,7 +10,6 @@ use crate::{auth::Access, status::Overload};
 
 /// The limit applies to each kind separately.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub enum PollKind {
     Pull,
     /// A receive call or a pop.

@@ -13,13 +13,13 @@ use tracing::debug;
 
 use crate::{
     Caller, HOLD, Local,
-    access_point::State,
     forward::{
         channels::Lane,
         forwarder::ForwardContext,
         operation::Operation,
         retry::{Failure, Retry},
     },
+    gateway::State,
 };
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -26,13 +26,13 @@ use tonic::{Request, Streaming, metadata::MetadataMap};
 use tracing::{debug, info};
 
 use crate::{
-    access_point::State,
     clients::{
         settings,
         table::Changes,
         telemetry::{consumer_group, language, settings_command},
     },
     forward::{channels::Lane, forwarder::wait},
+    gateway::State,
 };
 
 /// Interval between liveness reports to a leader.

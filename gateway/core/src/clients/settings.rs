@@ -44,7 +44,6 @@ pub const CONSUMER_BACKOFF: [Duration; 18] = [
 
 /// The messages that an unordered push consumer asks for. The leader grants that many only to a member
 /// that acknowledges quickly.
-#[doc(hidden)]
 pub const PUSH_BATCH: usize = 256;
 
 /// Clients are given the highest quota; the leader enforces that of their consumer group.

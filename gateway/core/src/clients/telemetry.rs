@@ -25,12 +25,12 @@ use tracing::debug;
 
 use crate::{
     Caller,
-    access_point::State,
     auth::{Access, Declared},
     clients::{
         settings,
         table::{Identity, Outbound},
     },
+    gateway::State,
     namespace::Namespace,
     status::{self, Refusal},
 };

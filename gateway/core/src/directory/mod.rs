@@ -18,12 +18,10 @@ use tokio::sync::watch;
 pub use self::{
     remote::{RemoteDirectory, RemoteDirectoryConfig},
     shared::SharedDirectory,
-    table::{Claim, View, better_claim, merge_topics},
+    table::{Claim, REBUILT_VERSION, View, better_claim, merge_topics},
     update::{TopicChanges, TopicUpdate},
     wire::WireError,
 };
-#[doc(hidden)]
-pub use self::{shared::SharedDirectory as Shared, table::merge_topics as newest};
 
 /// The placement of a topic across all broker groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,43 +105,10 @@ pub trait Directory: Send + Sync + 'static {
     fn report_leader(&self, name: &BrokerName, client_address: &str);
 
     /// The `remoting.advertise` of the group's leader, or of its last one while it has none.
-    fn remoting_address(&self, _name: &BrokerName) -> Option<String> {
-        None
-    }
+    fn remoting_address(&self, name: &BrokerName) -> Option<String>;
 
     /// The client addresses of the group's standbys, if they register with this node.
-    #[doc(hidden)]
     fn standbys(&self, _name: &BrokerName) -> Vec<String> {
         Vec::new()
-    }
-}
-
-impl<D: Directory + ?Sized> Directory for Arc<D> {
-    fn topic(&self, topic: &Topic) -> Option<Arc<TopicRoute>> {
-        (**self).topic(topic)
-    }
-
-    fn group(&self, name: &BrokerName) -> Option<Arc<GroupView>> {
-        (**self).group(name)
-    }
-
-    fn groups(&self) -> Vec<BrokerName> {
-        (**self).groups()
-    }
-
-    fn changed(&self) -> watch::Receiver<u64> {
-        (**self).changed()
-    }
-
-    fn report_leader(&self, name: &BrokerName, client_address: &str) {
-        (**self).report_leader(name, client_address);
-    }
-
-    fn remoting_address(&self, name: &BrokerName) -> Option<String> {
-        (**self).remoting_address(name)
-    }
-
-    fn standbys(&self, name: &BrokerName) -> Vec<String> {
-        (**self).standbys(name)
     }
 }

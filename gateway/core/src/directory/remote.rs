@@ -46,6 +46,9 @@ pub struct RemoteDirectoryConfig {
     pub name_servers: Vec<String>,
     /// Only groups of this cluster; empty for all.
     pub cluster: String,
+    /// Uses a NameServer's routes only once it lists the node's own group. A test broker that a
+    /// cluster has refused then sends nothing into it.
+    pub needs_registration: bool,
 }
 
 /// A [`Directory`] fed by the Watch streams of all NameServers and by the node itself.
@@ -66,35 +69,15 @@ struct Inner {
     shared: SharedDirectory,
     /// Counts connections to NameServers; see [`RemoteDirectory::connections`].
     connections: watch::Sender<u64>,
-    /// See [`RemoteDirectory::start_for_dev`].
+    /// See [`RemoteDirectoryConfig::needs_registration`].
     needs_registration: bool,
 }
 
 impl RemoteDirectory {
     /// Starts watching the NameServers. Must be called within a tokio runtime.
-    pub fn start(config: RemoteDirectoryConfig) -> Self {
-        Self::start_with_transport(Transport::default(), config)
-    }
-
-    /// Like [`Self::start`], but connects through `transport`.
-    pub fn start_with_transport(transport: Transport, config: RemoteDirectoryConfig) -> Self {
-        Self::watch(transport, config, false)
-    }
-
-    /// Like [`Self::start_with_transport`], but uses a NameServer's routes only once it lists the
-    /// node's own group. A test broker that a cluster has refused then sends nothing into it.
-    #[doc(hidden)]
-    pub fn start_for_dev(transport: Transport, config: RemoteDirectoryConfig) -> Self {
-        Self::watch(transport, config, true)
-    }
-
-    fn watch(
-        transport: Transport,
-        config: RemoteDirectoryConfig,
-        needs_registration: bool,
-    ) -> Self {
+    pub fn start(transport: Transport, config: RemoteDirectoryConfig) -> Self {
         let inner = Arc::new(Inner {
-            needs_registration,
+            needs_registration: config.needs_registration,
             transport,
             table: Mutex::default(),
             watchers: Mutex::default(),
@@ -102,7 +85,7 @@ impl RemoteDirectory {
             connections: watch::Sender::new(0),
         });
         let directory = Self { inner, cluster: config.cluster, tasks: Mutex::default() };
-        set_name_servers(&directory, &config.name_servers);
+        directory.set_name_servers(&config.name_servers);
         directory
     }
 
@@ -122,42 +105,43 @@ impl RemoteDirectory {
     pub fn connections(&self) -> watch::Receiver<u64> {
         self.inner.connections.subscribe()
     }
-}
 
-/// Watches these NameServers from now on. The routes of any other one expire, so that they cannot
-/// keep a deleted topic alive.
-pub fn set_name_servers(directory: &RemoteDirectory, addresses: &[String]) {
-    let mut watchers = directory.inner.watchers.lock();
-    let mut tasks = directory.tasks.lock();
-    while tasks.try_join_next().is_some() {}
+    /// Watches these NameServers from now on. The routes of any other one expire, so that they cannot
+    /// keep a deleted topic alive.
+    pub fn set_name_servers(&self, addresses: &[String]) {
+        let mut watchers = self.inner.watchers.lock();
+        let mut tasks = self.tasks.lock();
+        while tasks.try_join_next().is_some() {}
 
-    for (address, watcher) in watchers.extract_if(.., |address, _| !addresses.contains(address)) {
-        watcher.abort();
-        let inner = Arc::clone(&directory.inner);
-        inner.update(|table| table.retire(&address, Instant::now()));
-        tasks.spawn(async move {
-            sleep(WARM_UP).await;
-            inner.update(|_| ());
-        });
+        for (address, watcher) in watchers.extract_if(.., |address, _| !addresses.contains(address))
+        {
+            watcher.abort();
+            let inner = Arc::clone(&self.inner);
+            inner.update(|table| table.retire(&address, Instant::now()));
+            tasks.spawn(async move {
+                sleep(WARM_UP).await;
+                inner.update(|_| ());
+            });
+        }
+
+        for address in addresses {
+            watchers.entry(address.clone()).or_insert_with(|| {
+                let inner = Arc::clone(&self.inner);
+                tasks.spawn(watch_name_server(inner, address.clone(), self.cluster.clone()))
+            });
+        }
     }
 
-    for address in addresses {
-        watchers.entry(address.clone()).or_insert_with(|| {
-            let inner = Arc::clone(&directory.inner);
-            tasks.spawn(watch_name_server(inner, address.clone(), directory.cluster.clone()))
-        });
+    /// Whether every NameServer has said that the group has no leader. One that cannot be reached keeps
+    /// its last word, so a node that is cut off does not take its own state for the group's.
+    pub fn is_known_leaderless(&self, group: &BrokerName) -> bool {
+        let watchers = self.inner.watchers.lock();
+        let table = self.inner.table.lock();
+        let is_leaderless = |source: &String| {
+            table.group_at(source, group).is_some_and(|view| view.leader_id.is_none())
+        };
+        !watchers.is_empty() && watchers.keys().all(is_leaderless)
     }
-}
-
-/// Whether every NameServer has said that the group has no leader. One that cannot be reached keeps
-/// its last word, so a node that is cut off does not take its own state for the group's.
-pub fn is_known_leaderless(directory: &RemoteDirectory, group: &BrokerName) -> bool {
-    let watchers = directory.inner.watchers.lock();
-    let table = directory.inner.table.lock();
-    let is_leaderless = |source: &String| {
-        table.group_at(source, group).is_some_and(|view| view.leader_id.is_none())
-    };
-    !watchers.is_empty() && watchers.keys().all(is_leaderless)
 }
 
 impl Inner {

@@ -103,7 +103,6 @@ impl SharedDirectory {
     }
 
     /// Sets [`Directory::standbys`] of all groups.
-    #[doc(hidden)]
     pub fn set_standbys(&self, standbys: HashMap<BrokerName, Vec<String>>) {
         *self.standbys.write() = standbys;
     }

@@ -1,6 +1,7 @@
 //! Forwards a request to the leader of a broker group and returns its response.
 
 use std::{
+    fmt,
     future::Future,
     sync::Arc,
     time::{Duration, Instant},
@@ -49,6 +50,12 @@ pub struct Forwarder {
     pub hops: Hops,
     /// Counts the long polls that wait at other nodes.
     pub(crate) polls: Arc<Budget>,
+}
+
+impl fmt::Debug for Forwarder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Forwarder").finish_non_exhaustive()
+    }
 }
 
 impl Forwarder {

@@ -1,6 +1,6 @@
 //! The calls between the leaders of a topic's broker groups after a change of its placement.
 
-use std::{fmt, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 use futures::future::BoxFuture;
 use proto::{
@@ -24,6 +24,7 @@ use crate::{
 
 /// Calls `raftmq.placement.v1.Handover` at a leader. Each call returns by its deadline, and at once
 /// if the broker group has no leader.
+#[derive(Debug)]
 pub struct HandoverClient(Forwarder);
 
 impl HandoverClient {
@@ -69,12 +70,6 @@ impl HandoverClient {
             can_reroute: true,
         };
         self.0.call::<O>(&context, request).await
-    }
-}
-
-impl fmt::Debug for HandoverClient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HandoverClient").finish_non_exhaustive()
     }
 }
 

@@ -19,7 +19,6 @@ impl Hops {
         self.add(1);
     }
 
-    #[doc(hidden)]
     pub fn add(&self, requests: usize) {
         self.0.fetch_add(requests as u64, Ordering::Relaxed);
     }

@@ -1,6 +1,6 @@
 //! A follower's call for the leader's read index.
 
-use std::{fmt, time::Instant};
+use std::time::Instant;
 
 use futures::future::BoxFuture;
 use proto::{
@@ -16,13 +16,14 @@ use super::{
     operation::Operation,
     retry::{Failure, Retry},
 };
-use crate::{Caller, HOLD, Local, access_point::AccessPoint, status::Refusal};
+use crate::{Caller, Gateway, HOLD, Local, status::Refusal};
 
 /// Calls `raftmq.hop.v1.ReplicaReads` at a leader.
-pub struct ReadIndexClient(pub(crate) AccessPoint);
+#[derive(Debug)]
+pub struct ReadIndexClient(pub(crate) Gateway);
 
 impl ReadIndexClient {
-    /// Returns by the deadline. A leader of an older release fails with [`Refusal::Upstream`].
+    /// Returns by the deadline.
     pub fn call<'a>(
         &'a self,
         group: &'a BrokerName,
@@ -41,12 +42,6 @@ impl ReadIndexClient {
             };
             self.0.inner.forwarder.call::<ReadIndex>(&context, request).await
         })
-    }
-}
-
-impl fmt::Debug for ReadIndexClient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ReadIndexClient").finish_non_exhaustive()
     }
 }
 

@@ -1,6 +1,6 @@
 //! A previous leader's call to its successor.
 
-use std::{fmt, time::Instant};
+use std::time::Instant;
 
 use futures::future::BoxFuture;
 use proto::{
@@ -15,18 +15,14 @@ use super::{
     operation::Operation,
     retry::{Failure, Retry},
 };
-use crate::{Caller, Gateway, HOLD, Local, access_point::AccessPoint, status::Refusal};
+use crate::{Caller, Gateway, HOLD, Local, status::Refusal};
 
 /// Calls `raftmq.hop.v1.Succession` at a leader.
-pub struct SuccessionClient(AccessPoint);
+#[derive(Debug)]
+pub struct SuccessionClient(pub(crate) Gateway);
 
 impl SuccessionClient {
-    /// Finds leaders as this access point does.
-    pub fn new<L, D>(gateway: &Gateway<L, D>) -> Self {
-        Self(gateway.access_point.clone())
-    }
-
-    /// Returns by the deadline. A leader of an older release fails with [`Refusal::Upstream`].
+    /// Returns by the deadline.
     pub fn inherit_clients<'a>(
         &'a self,
         group: &'a BrokerName,
@@ -44,12 +40,6 @@ impl SuccessionClient {
             };
             self.0.inner.forwarder.call::<InheritClients>(&context, request).await
         })
-    }
-}
-
-impl fmt::Debug for SuccessionClient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SuccessionClient").finish_non_exhaustive()
     }
 }
 

@@ -21,7 +21,7 @@ use tower::{Layer, Service, ServiceExt};
 
 use super::rules::{self, Rule};
 use crate::{
-    HOLD, Security,
+    HOLD,
     auth::{Access, Authorizer, Denial, Signature},
     listener::ConnectionInfo,
     status,
@@ -35,14 +35,7 @@ const BLANK_REQUEST: &[u8] = &[0; 5];
 /// Authenticates gRPC calls and applies their access rules. Admits everything while `auth.mode` is
 /// off.
 #[derive(Debug, Clone)]
-pub struct Admission(pub(super) Option<Arc<Authorizer>>);
-
-impl Admission {
-    /// Creates the layer from a server's security.
-    pub fn new(security: &Security) -> Self {
-        Self(security.authorizer().cloned())
-    }
-}
+pub(super) struct Admission(pub(super) Option<Arc<Authorizer>>);
 
 impl<S> Layer<S> for Admission {
     type Service = Admitted<S>;
@@ -54,7 +47,7 @@ impl<S> Layer<S> for Admission {
 
 /// A service behind [`Admission`].
 #[derive(Debug, Clone)]
-pub struct Admitted<S> {
+pub(super) struct Admitted<S> {
     inner: S,
     authorizer: Option<Arc<Authorizer>>,
 }

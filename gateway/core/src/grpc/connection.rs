@@ -34,8 +34,8 @@ use tracing::{debug, warn};
 use super::{http2, rules, short_path, timeout};
 use crate::{
     Io,
-    access_point::State,
     capacity::account::Account,
+    gateway::State,
     listener::{
         ConnectionInfo,
         diversion::{self, Diversion},

@@ -23,8 +23,7 @@ use proto::{
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    Caller, access_point::AccessPoint, auth::Denial, caller::DEADLINE_MAX,
-    listener::ConnectionInfo, status,
+    Caller, Gateway, auth::Denial, caller::DEADLINE_MAX, listener::ConnectionInfo, status,
 };
 
 /// Maximum calls in flight per stream. At the limit no more are read.
@@ -33,7 +32,7 @@ const IN_FLIGHT: usize = 16_384;
 const FRAME_RESULTS: usize = 256;
 
 #[tonic::async_trait]
-impl Forward for AccessPoint {
+impl Forward for Gateway {
     type OpenStream = BoxStream<'static, Result<Results, Status>>;
 
     async fn open(
@@ -46,7 +45,7 @@ impl Forward for AccessPoint {
 }
 
 #[tonic::async_trait]
-impl Acks for AccessPoint {
+impl Acks for Gateway {
     type OpenStream = BoxStream<'static, Result<AckResults, Status>>;
 
     async fn open(
@@ -61,7 +60,7 @@ impl Acks for AccessPoint {
 }
 
 #[tonic::async_trait]
-impl ClassicCalls for AccessPoint {
+impl ClassicCalls for Gateway {
     type OpenStream = BoxStream<'static, Result<CallResults, Status>>;
 
     async fn open(
@@ -82,7 +81,7 @@ impl ClassicCalls for AccessPoint {
         let ReaderRequest { request, reader, .. } = request.into_inner();
         let reader = reader.unwrap_or_default();
 
-        let response = self.local().classic_as_reader(&caller, request.unwrap_or_default(), reader);
+        let response = self.local().classic(&caller, request.unwrap_or_default(), reader);
         response.await.map(Response::new).map_err(|error| status::refusal(&error))
     }
 
@@ -97,7 +96,7 @@ impl ClassicCalls for AccessPoint {
     }
 }
 
-impl AccessPoint {
+impl Gateway {
     /// Runs the calls of each frame concurrently, and yields the results that are ready together.
     fn serve_calls<F: Default, C, R: Future>(
         &self,
@@ -145,7 +144,7 @@ impl AccessPoint {
     }
 }
 
-async fn send(gateway: AccessPoint, mut node: Caller, send: forward::Send) -> forward::Result {
+async fn send(gateway: Gateway, mut node: Caller, send: forward::Send) -> forward::Result {
     node.client_id = send.client_id.parse().ok();
     node.language = send.language();
     let forward::Send { id, messages, timeout_ms, broker_name, grant, .. } = send;
@@ -164,7 +163,7 @@ async fn send(gateway: AccessPoint, mut node: Caller, send: forward::Send) -> fo
     forward::Result { id, outcome: Some(outcome) }
 }
 
-async fn ack(gateway: AccessPoint, node: Caller, call: AckCall) -> AckResult {
+async fn ack(gateway: Gateway, node: Caller, call: AckCall) -> AckResult {
     let AckCall { id, request, timeout_ms, broker_name, grant, .. } = call;
     let request = request.unwrap_or_default();
     let response = async {
@@ -176,13 +175,12 @@ async fn ack(gateway: AccessPoint, node: Caller, call: AckCall) -> AckResult {
     AckResult { id, error: response.as_ref().err().map(error), response: response.ok() }
 }
 
-async fn classic(gateway: AccessPoint, node: Caller, call: Call) -> CallResult {
+async fn classic(gateway: Gateway, node: Caller, call: Call) -> CallResult {
     let Call { id, request, timeout_ms, broker_name, grant, reader, .. } = call;
     let reader = reader.unwrap_or_default();
     let response = async {
         let caller = gateway.caller_behind(node, &broker_name, timeout_ms, grant)?;
-        let response =
-            gateway.local().classic_as_reader(&caller, request.unwrap_or_default(), reader);
+        let response = gateway.local().classic(&caller, request.unwrap_or_default(), reader);
         response.await.map_err(|error| status::refusal(&error))
     };
     let response = response.await;
@@ -190,7 +188,7 @@ async fn classic(gateway: AccessPoint, node: Caller, call: Call) -> CallResult {
 }
 
 /// What is refused here is left out of the round, and its retry gets the reason.
-async fn round(gateway: AccessPoint, node: Caller, round: Round) -> RoundResult {
+async fn round(gateway: Gateway, node: Caller, round: Round) -> RoundResult {
     let Round { id, timeout_ms, broker_name, grants, mut batches, .. } = round;
     let caller = |grant| gateway.caller_behind(node.clone(), &broker_name, timeout_ms, grant);
     let mut result = RoundResult::default();

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use hyper::server::conn::http2::Builder;
 use hyper_util::rt::TokioTimer;
-use tonic::transport::Server;
-use tower::layer::util::{Identity, Stack};
 
-use crate::DialledAuthority;
+use crate::routing::endpoints::DialledAuthority;
 
 /// Maximum concurrent calls per connection. Each long poll holds one, and clients use one
 /// connection for all their polls.
@@ -27,12 +25,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// every five seconds.
 const CANCELLED_CALLS: usize = 4096;
 
-/// Records the `:authority` of each call as a [`DialledAuthority`] extension.
-pub type AuthorityLayer = tower::util::MapRequestLayer<AuthorityFn>;
-
-/// The function of [`AuthorityLayer`].
-pub type AuthorityFn = fn(http::Request<tonic::body::Body>) -> http::Request<tonic::body::Body>;
-
+/// Records the `:authority` of a call as a [`DialledAuthority`] extension.
 pub(super) fn record_authority(
     mut request: http::Request<tonic::body::Body>,
 ) -> http::Request<tonic::body::Body> {
@@ -59,18 +52,4 @@ pub(super) fn settings<E>(executor: E) -> Builder<E> {
         .max_local_error_reset_streams(None)
         .auto_date_header(false);
     builder
-}
-
-/// A tonic server builder with the same settings as ours. Add services, then serve
-/// [`crate::listener::incoming`].
-pub fn builder() -> Server<Stack<AuthorityLayer, Identity>> {
-    Server::builder()
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_frame_size(FRAME)
-        .max_concurrent_streams(CALLS_PER_CONNECTION)
-        .http2_keepalive_interval(Some(PING_INTERVAL))
-        .http2_keepalive_timeout(Some(PING_TIMEOUT))
-        .http2_max_pending_accept_reset_streams(Some(CANCELLED_CALLS))
-        .layer(AuthorityLayer::new(record_authority as AuthorityFn))
 }

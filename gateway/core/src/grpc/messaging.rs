@@ -24,8 +24,7 @@ use proto::{
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use crate::{
-    Caller, LeaderError, PullStream, ReceiveStream,
-    access_point::AccessPoint,
+    Caller, Gateway, LeaderError, PullStream, ReceiveStream,
     auth::{Access, Declared, Denial},
     capacity::{
         PollKind, PollShare,
@@ -34,6 +33,7 @@ use crate::{
     clients::telemetry,
     forward::poll_response::{Parts, empty_pull, status_only},
     namespace::{Named, Namespace},
+    routing::endpoints::DialledAuthority,
     status::{self, Overload, Refusal},
 };
 
@@ -41,7 +41,7 @@ use crate::{
 struct Authorized<T> {
     caller: Caller,
     metadata: MetadataMap,
-    dialled: Option<crate::DialledAuthority>,
+    dialled: Option<DialledAuthority>,
     message: T,
 }
 
@@ -96,7 +96,7 @@ pub(super) fn admit(accounts: &Accounts, request: &impl Message) -> Result<Charg
     charge.ok_or_else(|| Overload::Requests.into())
 }
 
-impl AccessPoint {
+impl Gateway {
     /// The accounts of a request's connection; under another server than ours, of the request alone.
     pub(super) fn accounts_of<T>(&self, request: &Request<T>) -> Accounts {
         request.extensions().get().cloned().unwrap_or_else(|| self.inner.capacity.accounts())
@@ -152,7 +152,7 @@ fn refused(error: &LeaderError) -> Status {
 }
 
 #[tonic::async_trait]
-impl MessagingService for AccessPoint {
+impl MessagingService for Gateway {
     async fn query_route(
         &self,
         request: Request<QueryRouteRequest>,
@@ -416,7 +416,7 @@ fn denied_stream<T: Send + 'static>(denial: Denial) -> Parts<T> {
     Box::pin(stream::once(async move { Err(status::denied(&denial)) }))
 }
 
-impl AccessPoint {
+impl Gateway {
     fn heartbeat_status(&self, message: &HeartbeatRequest) -> v2::Status {
         let named = message.group.as_ref().filter(|group| !group.name.is_empty());
         match named.map(|group| proto::ConsumerGroup::from_resource(Some(group))) {

@@ -1,7 +1,7 @@
 //! The gRPC adapter: turns calls into operations of the [`crate::Gateway`], and their results into
 //! responses.
 
-pub(crate) mod admission;
+mod admission;
 mod arriving;
 mod connection;
 mod forwarded;

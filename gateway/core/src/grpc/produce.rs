@@ -13,8 +13,7 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use super::messaging::admit;
 use crate::{
-    Caller,
-    access_point::AccessPoint,
+    Caller, Gateway,
     capacity::account::Accounts,
     namespace::Namespace,
     status::{self, Refusal},
@@ -30,7 +29,7 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 type ResultStream = Pin<Box<dyn Stream<Item = Result<Results, Status>> + Send + 'static>>;
 
 #[tonic::async_trait]
-impl produce_server::Produce for AccessPoint {
+impl produce_server::Produce for Gateway {
     type OpenStream = ResultStream;
 
     async fn open(
@@ -61,7 +60,7 @@ impl produce_server::Produce for AccessPoint {
 }
 
 async fn send(
-    gateway: AccessPoint,
+    gateway: Gateway,
     mut caller: Caller,
     shared: Arc<(MetadataMap, Accounts)>,
     one: SendOne,

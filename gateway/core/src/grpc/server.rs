@@ -1,8 +1,3 @@
 //! The gRPC server of an access point.
 
-#[doc(hidden)]
-pub use super::http2::{AuthorityFn as NoteFn, AuthorityLayer as NoteDialled};
-pub use super::{
-    http2::{AuthorityFn, AuthorityLayer, builder},
-    services::Services,
-};
+pub use super::services::Services;

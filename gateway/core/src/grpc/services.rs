@@ -23,9 +23,8 @@ use super::{
     short_path::ShortPath,
 };
 use crate::{
-    AdminFanout, Directory, Gateway, Io, Local, LogLevel, OfficialAdmin, Protected,
-    access_point::AccessPoint,
-    admin::{DynAdmin, Fanout},
+    AdminFanout, Gateway, Io, LogLevel, Protected,
+    admin::{DynAdmin, OfficialAdmin},
 };
 
 type BoxLayer = Box<dyn FnOnce(BoxService) -> BoxService + Send>;
@@ -36,7 +35,7 @@ pub struct Services {
     /// Of the services in `routes`.
     names: Vec<&'static str>,
     is_ready: Readiness,
-    access_point: AccessPoint,
+    gateway: Gateway,
     /// Innermost first.
     layers: Vec<BoxLayer>,
 }
@@ -44,19 +43,19 @@ pub struct Services {
 impl Services {
     /// The services that every access point has: `MessagingService`, `Produce`, both `Admin`
     /// services, `Users`, health, reflection and, on a broker, `Forward`, `Acks` and `ClassicCalls`.
-    pub fn new<L: Local, D: Directory>(
-        gateway: &Gateway<L, D>,
+    pub fn new(
+        gateway: &Gateway,
         admin: Arc<Protected<impl Admin>>,
-        users: &AdminFanout<impl Directory>,
+        users: &Arc<AdminFanout>,
         log: LogLevel,
     ) -> Self {
-        Self::erased(&gateway.access_point, admin, Arc::clone(&users.inner), log)
+        Self::erased(gateway, admin, Arc::clone(users), log)
     }
 
     fn erased(
-        access_point: &AccessPoint,
+        gateway: &Gateway,
         admin: Arc<dyn Admin>,
-        users: Arc<Fanout>,
+        users: Arc<AdminFanout>,
         log: LogLevel,
     ) -> Self {
         let admin = Arc::new(DynAdmin(admin));
@@ -64,20 +63,20 @@ impl Services {
             routes: Routes::default(),
             names: Vec::new(),
             is_ready: Box::new(|| true),
-            access_point: access_point.clone(),
+            gateway: gateway.clone(),
             layers: Vec::new(),
         };
         let mut services = empty
-            .add_service(limits::messaging_server(access_point.clone()))
-            .add_service(limits::produce_server(access_point.clone()))
+            .add_service(limits::messaging_server(gateway.clone()))
+            .add_service(limits::produce_server(gateway.clone()))
             .add_service(OfficialAdmin::new(Arc::clone(&admin), log).into_service())
             .add_service(UsersServer::from_arc(users))
             .add_service(AdminServer::from_arc(admin).max_decoding_message_size(GRPC_BYTES));
-        if access_point.local().broker_name().is_some() {
-            let classic = ClassicCallsServer::new(access_point.clone());
+        if gateway.local().broker_name().is_some() {
+            let classic = ClassicCallsServer::new(gateway.clone());
             services = services
-                .add_service(limits::forward_server(access_point.clone()))
-                .add_service(AcksServer::new(access_point.clone()))
+                .add_service(limits::forward_server(gateway.clone()))
+                .add_service(AcksServer::new(gateway.clone()))
                 .add_service(classic.max_decoding_message_size(GRPC_BYTES));
         }
         services
@@ -127,15 +126,14 @@ impl Services {
         incoming: BoxStream<'static, io::Result<Io>>,
         shutdown: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), Error>> {
-        let state = Arc::clone(&self.access_point.inner);
+        let state = Arc::clone(&self.gateway.inner);
         let arriving = Arriving::new(state.capacity.requests.bound());
-        let admission = Admission(self.access_point.inner.authorizer.clone());
+        let admission = Admission(self.gateway.inner.authorizer.clone());
         let (reporter, health) = tonic_health::server::health_reporter();
-        let Self { routes, names, is_ready, access_point, layers } = self.add_service(health);
+        let Self { routes, names, is_ready, gateway, layers } = self.add_service(health);
         let routes = reflection::add_to(routes, &names).prepare();
-        let reporting =
-            health::report(reporter, names, is_ready, access_point.inner.closed()).boxed();
-        let services = ShortPath { access_point, routes };
+        let reporting = health::report(reporter, names, is_ready, gateway.inner.closed()).boxed();
+        let services = ShortPath { gateway, routes };
         let limited = MapRequest::new(services, move |request| limits::apply(request, &arriving));
         let admitted = BoxService::new(admission.layer(limited));
         let service = layers.into_iter().fold(admitted, |inner, layer| layer(inner));

@@ -20,7 +20,7 @@ use tonic::{Status, body::Body, metadata::GRPC_CONTENT_TYPE, service::Routes};
 use tower::Service;
 
 use super::{gzip, scanner::PREFIX_BYTES, timeout};
-use crate::access_point::AccessPoint;
+use crate::Gateway;
 
 #[derive(Clone, Copy)]
 pub(super) enum Rpc {
@@ -47,7 +47,7 @@ impl Rpc {
 /// Serves the short calls, and passes the others to `routes`.
 #[derive(Clone)]
 pub(super) struct ShortPath {
-    pub(super) access_point: AccessPoint,
+    pub(super) gateway: Gateway,
     pub(super) routes: Routes,
 }
 
@@ -65,15 +65,15 @@ impl Service<Request<Body>> for ShortPath {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let Some(rpc) = Rpc::of(&request) else { return Either::Right(self.routes.call(request)) };
-        let access_point = self.access_point.clone();
+        let gateway = self.gateway.clone();
         Either::Left(Box::pin(async move {
-            Ok(serve(&access_point, rpc, request).await.unwrap_or_else(Status::into_http))
+            Ok(serve(&gateway, rpc, request).await.unwrap_or_else(Status::into_http))
         }))
     }
 }
 
 async fn serve(
-    service: &AccessPoint,
+    service: &Gateway,
     rpc: Rpc,
     mut request: Request<Body>,
 ) -> Result<Response<Body>, Status> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::HeaderMap;
 use tonic::{Status, TimeoutExpired};
 
-use crate::{DEADLINE_MAX, caller::parse_timeout};
+use crate::caller::{DEADLINE_MAX, parse_timeout};
 
 pub(super) fn of(headers: &HeaderMap) -> Duration {
     let asked = headers.get("grpc-timeout").and_then(|text| parse_timeout(text.to_str().ok()?));

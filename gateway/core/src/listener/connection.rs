@@ -52,13 +52,11 @@ impl Io {
     }
 
     /// Whether the connection starts like a remoting frame: with a length below 16 MiB.
-    #[doc(hidden)]
     pub fn is_remoting(&self) -> bool {
         self.unread.first() == Some(&0)
     }
 
     /// Makes the kernel reset the connection when it is closed, also by the death of the process.
-    #[doc(hidden)]
     pub fn reset_on_close(&mut self, reset: bool) {
         // Fails only for a connection that is broken already.
         let _ = socket2::SockRef::from(self.stream.socket())

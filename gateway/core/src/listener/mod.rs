@@ -5,17 +5,15 @@
 mod bind;
 mod connection;
 mod descriptors;
-#[doc(hidden)]
 pub mod diversion;
 mod proxy_protocol;
 mod refusals;
 mod setup;
-pub(crate) mod silent;
+mod silent;
 mod slots;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use futures::Stream;
 use proto::ErrorChain;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -30,23 +28,18 @@ pub use self::{
     bind::bind,
     connection::{ConnectionInfo, Io},
     descriptors::raise_open_file_limit,
+    silent::SilentPorts,
 };
-#[doc(hidden)]
-pub use self::{connection::ConnectionInfo as Arrival, incoming_with_limit as incoming_at_most};
 pub(crate) use self::{
     descriptors::{connection_limit, peer_connection_limit},
     refusals::Refusals,
     setup::ConnectionSetup,
     slots::Slots,
 };
-use crate::transport::Transport;
 pub use crate::transport::{TlsConfig, TlsError};
 
 /// A connection that has not completed its setup by then is closed.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The default limit of concurrent connections.
-pub const CONNECTIONS_MAX: usize = 10_000;
 
 /// Capacity of the queue of ready connections for the server.
 const READY_MAX: usize = 64;
@@ -57,28 +50,9 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Accepts connections on all listeners and yields those that are ready for HTTP/2. The stream
 /// never ends and never fails; an error on one connection closes only that connection. Dropping the
 /// stream closes the ports.
-pub fn incoming(
-    listeners: Vec<TcpListener>,
-    tls: TlsConfig,
-) -> impl Stream<Item = io::Result<Io>> + Send + 'static {
-    incoming_with_limit(listeners, tls, CONNECTIONS_MAX)
-}
-
-/// Like [`incoming`], with a custom limit. At the limit, a connection that has begun no request
-/// is closed: the oldest one, or else the new one.
-pub fn incoming_with_limit(
-    listeners: Vec<TcpListener>,
-    tls: TlsConfig,
-    connections: usize,
-) -> impl Stream<Item = io::Result<Io>> + Send + 'static {
-    let setup = ConnectionSetup {
-        transport: Transport::with_certificate(tls),
-        ..ConnectionSetup::default()
-    };
-    accept(listeners, setup, connection_limit(connections))
-}
-
-/// Like [`incoming`], with the rules of `setup` and at most `connections` at a time.
+///
+/// At the limit of `connections`, one that has begun no request is closed: the oldest one, or else
+/// the new one.
 pub(crate) fn accept(
     listeners: Vec<TcpListener>,
     setup: ConnectionSetup,

@@ -15,7 +15,6 @@ use proto::{
 
 /// A validated [`classic::Pull`], which documents the fields.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ClassicPull {
     pub group: ConsumerGroup,
     pub queue: Queue,
@@ -27,37 +26,13 @@ pub struct ClassicPull {
     pub checks_tags: bool,
     /// The leader has just given the client this offset, which an outdated state could misread.
     pub is_repositioned: bool,
-    /// Unused: brokers find an offset of a deleted topic by its reader.
-    pub topic_id: Option<u32>,
     pub client: Option<ClientId>,
-    #[doc(hidden)]
     pub reader: Reader,
     pub wait_until: Instant,
     pub deadline: Instant,
 }
 
 impl ClassicPull {
-    /// A pull of no messages from offset 0. The remoting adapter sets the other fields.
-    #[doc(hidden)]
-    pub fn new(group: ConsumerGroup, queue: Queue, wait_until: Instant, deadline: Instant) -> Self {
-        Self {
-            group,
-            queue,
-            offset: QueueOffset(0),
-            max_messages: 0,
-            max_bytes: 0,
-            filter: None,
-            subscription_version: 0,
-            checks_tags: false,
-            is_repositioned: false,
-            topic_id: None,
-            client: None,
-            reader: Reader::default(),
-            wait_until,
-            deadline,
-        }
-    }
-
     /// Validates a forwarded pull, which may wait for `wait`.
     ///
     /// # Errors
@@ -78,7 +53,7 @@ impl ClassicPull {
             subscription_version: wire.subscription_version,
             checks_tags: wire.checks_tags,
             is_repositioned: false,
-            topic_id: None,
+
             client: wire.client_id.parse().ok(),
             reader: Reader::default(),
             wait_until: Instant::now() + wait,
@@ -86,12 +61,10 @@ impl ClassicPull {
         })
     }
 
-    #[doc(hidden)]
     pub fn filter_bytes(&self) -> usize {
         self.filter.as_ref().map_or(0, |filter| filter.expression.len())
     }
 
-    #[doc(hidden)]
     pub fn to_wire(&self) -> classic::Pull {
         classic::Pull {
             group: self.group.to_string(),
@@ -113,7 +86,6 @@ impl ClassicPull {
 
 /// The response to a classic pull.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct PulledRecords {
     /// The status and the offsets, without messages.
     pub response: classic::Response,
@@ -121,13 +93,10 @@ pub struct PulledRecords {
     pub records: Bytes,
     /// The node id of a follower that should serve the next pull.
     pub follower: Option<u64>,
-    /// Unused, like [`ClassicPull::topic_id`].
-    pub topic_id: Option<u32>,
 }
 
 /// The result of [`LocalPull::advance`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum PullStep {
     Done(Box<PulledRecords>),
     /// There is no message yet. Advance it again when it is woken, or its wait has ended.

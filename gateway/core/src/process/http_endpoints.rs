@@ -50,17 +50,8 @@ pub trait HttpEndpoints: Send + Sync + 'static {
     }
 }
 
-/// Serves plain HTTP until dropped.
-pub async fn serve(listener: TcpListener, endpoints: Arc<dyn HttpEndpoints>) {
-    serve_with_transport(Transport::default(), listener, endpoints).await;
-}
-
 /// Serves HTTP and HTTPS until dropped. Plain HTTP stays available in every TLS mode, for probes.
-pub async fn serve_with_transport(
-    transport: Transport,
-    listener: TcpListener,
-    endpoints: Arc<dyn HttpEndpoints>,
-) {
+pub async fn serve(transport: Transport, listener: TcpListener, endpoints: Arc<dyn HttpEndpoints>) {
     /// Boxed here, so that the HTTP server is compiled once and not in each caller's crate.
     fn boxed(
         transport: Transport,

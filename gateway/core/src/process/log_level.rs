@@ -66,16 +66,16 @@ impl LogLevel {
         *current = filter;
         Ok(())
     }
-}
 
-/// Turns off the events of a library for the rest of the process. Those of its modules that
-/// `tracing.filter` names stay on.
-pub fn mute_library(log: &LogLevel, library: &str) {
-    let Some(reload) = &log.reload else { return };
-    let filter = format!("{},{library}=off", log.filter());
+    /// Turns off the events of a library for the rest of the process. Those of its modules that
+    /// `tracing.filter` names stay on.
+    pub fn mute_library(&self, library: &str) {
+        let Some(reload) = &self.reload else { return };
+        let filter = format!("{},{library}=off", self.filter());
 
-    if let Err(reason) = reload(filter.trim_start_matches(',')) {
-        info!(reason, library, "failed to turn off the log of a library");
+        if let Err(reason) = reload(filter.trim_start_matches(',')) {
+            info!(reason, library, "failed to turn off the log of a library");
+        }
     }
 }
 

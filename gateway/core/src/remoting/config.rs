@@ -47,7 +47,6 @@ pub enum RemotingRoute {
 crate::declare_settings! {
     /// The `remoting` table.
     #[derive(PartialEq, Eq)]
-    #[non_exhaustive]
     pub struct RemotingConfig in remoting {
         route: RemotingRoute = RemotingRoute::Broker, ROUTE_KEY.doc;
         advertise: String = String::new(), ADVERTISE_KEY.doc;

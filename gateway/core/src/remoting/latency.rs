@@ -61,7 +61,6 @@ impl RequestLatencies {
     }
 
     /// Records a request of a classic client.
-    #[doc(hidden)]
     pub fn record_remoting(&self, completed: &Completed) {
         let labels = Labels {
             protocol_type: "remoting",

@@ -1,13 +1,14 @@
 //! The parts of the remoting protocol that other layers need too. The adapter itself is the crate
 //! `gateway-remoting`.
 
-pub(crate) mod client_reset;
+mod client_reset;
 mod compression;
 mod config;
-pub mod latency;
+mod latency;
 
-pub(crate) use self::config::LISTENER_KEY;
 pub use self::{
-    compression::{Compression, decompress, gunzip},
-    config::{ADVERTISE_KEY, ROUTE_KEY, RemotingConfig, RemotingRoute, VIP_KEY, address_at},
+    client_reset::client_reset,
+    compression::{Compression, gunzip},
+    config::{RemotingConfig, RemotingRoute, VIP_KEY, address_at},
+    latency::{Completed, RequestLatencies},
 };

@@ -11,12 +11,12 @@ use proto::{
 };
 use tokio::time::timeout;
 
-use crate::{Caller, TopicRoute, access_point::AccessPoint, auth::Access, status::Refusal};
+use crate::{Caller, Gateway, TopicRoute, auth::Access, status::Refusal};
 
 /// How long the leaders have to find a dead-letter topic that is not in the directory.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl AccessPoint {
+impl Gateway {
     /// Like [`Self::topic`], for a consumer.
     pub(super) async fn topic_to_consume(
         &self,

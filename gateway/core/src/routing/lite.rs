@@ -11,14 +11,13 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller,
-    access_point::AccessPoint,
+    Caller, Gateway,
     forward::operation::SyncLiteSubscription,
     routing::placement::fifo_queue,
     status::{self, Refusal},
 };
 
-impl AccessPoint {
+impl Gateway {
     /// A partial change goes to the broker groups that store its lite topics, and so does not
     /// depend on the others. A complete set goes to all: after the placement has changed, older
     /// messages are in another group.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    access_point::AccessPoint,
+    Gateway,
     forward::{forwarder::ForwardContext, operation::Operation},
     status::Refusal,
 };
@@ -11,7 +11,7 @@ use crate::{
 /// How long the final attempt of a poll waits for a leader when this node stops.
 const FINAL_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl AccessPoint {
+impl Gateway {
     /// Waits for messages until this node releases its clients, which does not wait for every poll
     /// to end. An empty response must still be accurate, so the poll then makes a final attempt, which
     /// `at_once` modifies not to wait.

@@ -12,8 +12,7 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, PullStream, TopicRoute,
-    access_point::AccessPoint,
+    Caller, Gateway, PullStream, TopicRoute,
     capacity::account::Account,
     forward::{
         forwarder::ForwardContext,
@@ -26,7 +25,7 @@ use crate::{
     status::Refusal,
 };
 
-impl AccessPoint {
+impl Gateway {
     pub(crate) async fn pull(
         &self,
         caller: &Caller,

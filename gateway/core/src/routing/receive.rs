@@ -16,8 +16,7 @@ use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, ReceiveStream,
-    access_point::AccessPoint,
+    Caller, Gateway, ReceiveStream,
     capacity::account::Account,
     forward::{
         forwarder::ForwardContext,
@@ -31,7 +30,7 @@ use crate::{
 /// How long only the named broker group is polled.
 const FAN_OUT_DELAY: Duration = Duration::from_millis(100);
 
-impl AccessPoint {
+impl Gateway {
     pub(crate) async fn receive(
         &self,
         caller: &Caller,

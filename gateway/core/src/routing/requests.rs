@@ -21,8 +21,7 @@ use proto::{
 use tonic::metadata::MetadataMap;
 
 use crate::{
-    Caller, DialledAuthority, RouteMode, TopicRoute,
-    access_point::AccessPoint,
+    Caller, Gateway, RouteMode, TopicRoute,
     forward::{
         forwarder::ForwardContext,
         operation::{
@@ -32,7 +31,8 @@ use crate::{
         retry::Retry,
     },
     routing::{
-        acks, endpoints,
+        acks,
+        endpoints::{self, DialledAuthority},
         placement::{rotation, turn_of},
         route::RouteContext,
     },
@@ -42,7 +42,7 @@ use crate::{
 /// How long QueryAssignment waits to learn whether a consumer group is FIFO.
 const GROUP_SETTINGS_TIMEOUT: Duration = Duration::from_millis(1500);
 
-impl AccessPoint {
+impl Gateway {
     pub(crate) async fn route(
         &self,
         caller: &Caller,

@@ -12,8 +12,7 @@ use super::{
     topic_keys::Pauses,
 };
 use crate::{
-    Caller, TopicRoute,
-    access_point::AccessPoint,
+    Caller, Gateway, TopicRoute,
     forward::{forwarder::ForwardContext, operation::SendMessage},
     status::{self, Refusal, batch},
 };
@@ -30,7 +29,7 @@ struct Sending<'a> {
 /// The positions of a batch's messages, by the broker group that must store them.
 type Owners = BTreeMap<BrokerName, Vec<usize>>;
 
-impl AccessPoint {
+impl Gateway {
     /// Sends to the broker group `wanted` if it can take the message; an empty name means any
     /// group.
     pub(crate) async fn send(

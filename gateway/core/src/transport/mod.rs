@@ -10,14 +10,13 @@ mod expiry;
 mod handshake;
 mod in_process;
 mod pem;
-pub(crate) mod reload;
+mod reload;
 mod stall;
 mod stream;
 mod tls;
 
 use std::{
     net::SocketAddr,
-    panic::AssertUnwindSafe,
     path::PathBuf,
     sync::{Arc, OnceLock},
     time::Instant,
@@ -38,7 +37,6 @@ pub(crate) use self::{
 
 /// Where certificates and the cluster secret come from, and whether peers must have them.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Settings {
     pub tls_mode: TlsMode,
     /// The certificate chain and its key, as PEM. `None`: self-signed for `addresses`.
@@ -78,8 +76,7 @@ struct Inner {
     warned: Mutex<Option<Instant>>,
     /// The same for one that the peer abandoned, which must not hide a refusal.
     noted_abandoned: Mutex<Option<Instant>>,
-    /// Wrapped, so that the types that hold a transport stay unwind safe. No update can panic.
-    expiry_metric: AssertUnwindSafe<ExpiryMetric>,
+    expiry_metric: ExpiryMetric,
 }
 
 /// The contents of the files.
@@ -104,12 +101,6 @@ impl Transport {
         let transport = Self(Arc::new(Inner { settings, ..Inner::default() }));
         transport.install(keys);
         Ok(transport)
-    }
-
-    /// Accepts plaintext, and TLS with this certificate.
-    pub(crate) fn with_certificate(tls: TlsConfig) -> Self {
-        let keys = RwLock::new(Arc::new(Keys { server: Some(tls), ..Keys::default() }));
-        Self(Arc::new(Inner { keys, ..Inner::default() }))
     }
 
     /// Reads the files again, for new connections.

@@ -31,17 +31,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Reads a server's settings again. It logs its error, which then goes to the supervisor.
 type ReloadSettings = Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
-/// Like [`Transport::reload_on_hangup`], and each SIGHUP also calls `reload_settings`.
-///
-/// # Errors
-/// The signal handler cannot be installed.
-pub fn reload_with_settings(
-    transport: &Transport,
-    reload_settings: ReloadSettings,
-) -> io::Result<impl Future<Output = ()> + use<>> {
-    Ok(transport.clone().watch(signal(SignalKind::hangup())?, Some(reload_settings)))
-}
-
 impl Settings {
     fn files(&self) -> impl Iterator<Item = &PathBuf> {
         let certificate = self.certificate.iter().flat_map(|(chain, key)| [chain, key]);
@@ -60,12 +49,16 @@ impl Settings {
 
 impl Transport {
     /// A task that reloads on each SIGHUP and when the files change, and warns of certificates that
-    /// expire. From this call on, the signal does not end the process.
+    /// expire. Each SIGHUP also calls `reload_settings`. From this call on, the signal does not end
+    /// the process.
     ///
     /// # Errors
     /// The signal handler cannot be installed.
-    pub fn reload_on_hangup(&self) -> io::Result<impl Future<Output = ()> + use<>> {
-        Ok(self.clone().watch(signal(SignalKind::hangup())?, None))
+    pub fn reload_on_hangup(
+        &self,
+        reload_settings: Option<ReloadSettings>,
+    ) -> io::Result<impl Future<Output = ()> + use<>> {
+        Ok(self.clone().watch(signal(SignalKind::hangup())?, reload_settings))
     }
 
     async fn watch(self, mut hangups: Signal, reload_settings: Option<ReloadSettings>) {

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::mocks::{FakeAdmin, group, publish, topic, two_groups};
-use gateway_core::{AdminFanout, AdminSwitch, SharedDirectory};
+use crate::mocks::{FakeAdmin, fanout, group, publish, topic, two_groups};
+use gateway_core::{AdminFanout, AdminSwitch, SharedDirectory, transport::Transport};
 use proto::{
     TransactionId,
     admin::{
@@ -34,7 +34,7 @@ fn put(names: &[&str]) -> PutTopicRequest {
 #[tokio::test]
 async fn a_topic_is_put_everywhere_under_one_version() {
     let (directory, a, b) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let response = admin.put_topic(Request::new(put(&[]))).await.expect("a response").into_inner();
     assert_eq!(response.error, None);
     let placed: Vec<_> =
@@ -50,7 +50,7 @@ async fn a_topic_is_put_everywhere_under_one_version() {
 #[tokio::test]
 async fn a_topic_is_put_on_the_named_groups_only() {
     let (directory, a, b) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let response = admin.put_topic(Request::new(put(&["broker-b"]))).await.expect("a response");
     assert_eq!(response.get_ref().error, None);
     assert_eq!(a.recorded().puts.len(), 0);
@@ -64,7 +64,7 @@ async fn a_topic_is_put_on_the_named_groups_only() {
 #[tokio::test]
 async fn lists_are_merged_and_a_topic_is_found_where_it_is() {
     let (directory, _a, _b) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let groups = admin.list_groups(Request::new(ListGroupsRequest {})).await.expect("a response");
     let names: Vec<_> = groups.get_ref().groups.iter().map(|g| g.group.as_str()).collect();
     assert_eq!(names, ["billing", "of-broker-a", "of-broker-b"]);
@@ -76,7 +76,7 @@ async fn lists_are_merged_and_a_topic_is_found_where_it_is() {
 #[tokio::test]
 async fn a_change_must_be_made_everywhere_or_wherever_its_object_is() {
     let (directory, _a, _b) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let quota = Change::PutQuota(Quota::default());
     let cases = [
         (Change::DeleteTopic("orders".into()), None),
@@ -102,7 +102,7 @@ async fn a_change_must_be_made_everywhere_or_wherever_its_object_is() {
 #[tokio::test]
 async fn a_change_that_may_have_been_made_is_not_called_refused() {
     let (directory, a, _b) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let request = ChangeRequest { change: Some(Change::DeleteTopic("unsure".into())) };
     let response = admin.change(Request::new(request)).await.expect("a response").into_inner();
     assert_eq!(response.error.expect("nobody knows").fate(), Fate::Unknown);
@@ -112,7 +112,7 @@ async fn a_change_that_may_have_been_made_is_not_called_refused() {
 #[tokio::test]
 async fn a_redrive_with_an_unknown_outcome_is_not_retried() {
     let (directory, a, b) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let request =
         RedriveDeadLettersRequest { group: "unsure".into(), max: 2, ..Default::default() };
     let response = admin.redrive_dead_letters(Request::new(request)).await.expect("a response");
@@ -125,7 +125,7 @@ async fn a_redrive_with_an_unknown_outcome_is_not_retried() {
 async fn a_purge_with_an_unknown_outcome_is_not_retried() {
     let (directory, a, _b) = two_groups().await;
     a.scripted.state().topics = vec![topic("unsure", &["broker-a"])];
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let request = PurgeMessagesRequest { topic: "unsure".into(), ..Default::default() };
     let response = admin.purge_messages(Request::new(request)).await.expect("a response");
     assert_eq!(response.into_inner().error.expect("an error").fate(), Fate::Unknown);
@@ -135,7 +135,7 @@ async fn a_purge_with_an_unknown_outcome_is_not_retried() {
 #[tokio::test]
 async fn a_resend_with_an_unknown_outcome_is_not_retried() {
     let (directory, a, _b) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let request = ResendDeadLettersRequest {
         group: "unsure".into(),
         broker_name: "broker-a".into(),
@@ -149,7 +149,7 @@ async fn a_resend_with_an_unknown_outcome_is_not_retried() {
 #[tokio::test]
 async fn transactions_are_listed_everywhere_and_resolved_where_they_are() {
     let (directory, _a, _b) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let id = |broker: &str, number| {
         TransactionId { broker: broker.parse().expect("valid"), number }.to_string()
     };
@@ -174,7 +174,7 @@ async fn transactions_are_listed_everywhere_and_resolved_where_they_are() {
 #[tokio::test]
 async fn a_broker_tells_of_all_groups_and_of_its_own_by_itself() {
     let (directory, a, _b) = two_groups().await;
-    let admin = AdminSwitch::new(a, Arc::clone(&directory));
+    let admin = AdminSwitch::new(Transport::default(), a, Arc::clone(&directory));
     let status = admin.cluster_status(Request::new(ClusterStatusRequest {})).await;
     let groups = status.expect("a response").into_inner().groups;
     let told: Vec<_> = groups.iter().map(|g| (g.broker_name.as_str(), g.flush.as_str())).collect();
@@ -185,7 +185,7 @@ async fn a_broker_tells_of_all_groups_and_of_its_own_by_itself() {
 async fn a_group_without_a_leader_is_not_done() {
     let directory = Arc::new(SharedDirectory::default());
     publish(&directory, vec![group("broker-a", 1, None, &[])], vec![]);
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let mut request = Request::new(put(&[]));
     request.set_timeout(Duration::from_millis(400));
     let response = admin.put_topic(request).await.expect("a response").into_inner();
@@ -193,14 +193,14 @@ async fn a_group_without_a_leader_is_not_done() {
 }
 
 /// Two groups that both host the topic; the second has no leader.
-async fn one_missing() -> (AdminFanout<Arc<SharedDirectory>>, FakeAdmin) {
+async fn one_missing() -> (AdminFanout, FakeAdmin) {
     let (directory, a, _b) = two_groups().await;
     let address = directory.view().groups.values().next().and_then(|a| a.leader.clone());
     let led = group("broker-a", 1, address.as_deref(), &[address.as_deref().expect("it leads")]);
     let both = topic("orders", &["broker-a", "broker-b"]);
     a.scripted.state().topics = vec![both.clone(), topic("bills", &["broker-a"])];
     publish(&directory, vec![led, group("broker-b", 1, None, &[])], vec![both]);
-    (AdminFanout::new(directory), a)
+    (fanout(directory), a)
 }
 
 fn within<T>(time: Duration, message: T) -> Request<T> {
@@ -288,7 +288,7 @@ async fn a_setting_has_one_version_everywhere() {
     let known = 1 << 60;
     b.recorded().groups =
         vec![GroupConfig { group: "audit".into(), version: known, ..Default::default() }];
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let config = GroupConfig { group: "audit".into(), fifo: true, ..Default::default() };
     let put = PutGroupRequest { config: Some(config) };
     let response = admin.put_group(Request::new(put)).await.expect("a response").into_inner();
@@ -319,7 +319,7 @@ async fn a_group_that_is_new_to_a_topic_gets_the_settings_of_the_others_first() 
     };
     a.recorded().groups = vec![ordered.clone()];
     a.scripted.state().topics = vec![topic("orders", &["broker-a"])];
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let response = admin.put_topic(Request::new(put(&["broker-b"]))).await.expect("a response");
     assert_eq!(response.get_ref().error, None);
     assert_eq!(b.recorded().group_puts, [ordered]);
@@ -340,7 +340,7 @@ async fn a_topic_leaves_a_group_before_the_others_are_told() {
     both.placement[1].1 = 0;
     a.scripted.state().topics = vec![both.clone()];
     b.scripted.state().topics = vec![both];
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let retire = |broker: &str| {
         let retire =
             RetireTopic { topic: "orders".into(), broker_name: broker.into(), force: false };
@@ -359,7 +359,7 @@ async fn a_topic_leaves_a_group_before_the_others_are_told() {
 #[tokio::test]
 async fn a_brokers_setting_is_changed_where_it_is_asked_for_under_one_version() {
     let (directory, a, b) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let put = async |broker_name: &str| {
         let key = "max_delay".to_owned();
         let value = Some("1h".to_owned());
@@ -385,7 +385,7 @@ async fn a_brokers_setting_is_changed_where_it_is_asked_for_under_one_version() 
 #[tokio::test]
 async fn deliveries_of_all_groups_are_one_list() {
     let (directory, ..) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     let request = ListInFlightRequest { group: "billing".into(), ..Default::default() };
     let response =
         admin.list_in_flight(Request::new(request)).await.expect("a response").into_inner();
@@ -396,7 +396,7 @@ async fn deliveries_of_all_groups_are_one_list() {
 #[tokio::test]
 async fn a_tier_call_needs_one_group_with_a_leader_that_has_it() {
     let (directory, _a, _b) = two_groups().await;
-    let admin = AdminFanout::new(directory);
+    let admin = fanout(directory);
     for (name, reason) in [("", "several"), ("x", "is not one of"), ("broker-b", "earlier release")]
     {
         let mut request = TierStatusRequest::default();

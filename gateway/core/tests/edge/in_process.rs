@@ -15,8 +15,8 @@ use std::{
 
 use futures::StreamExt;
 use gateway_core::{
-    AdminFanout, AdminSwitch, Caller, Gateway, LogLevel, NoLocal, Protected, Security,
-    SecurityConfig, SharedDirectory,
+    AdminSwitch, Caller, Gateway, LogLevel, NoLocal, Protected, Security, SecurityConfig,
+    SharedDirectory,
     admin::Origin,
     auth::{Access, AuthConfig, AuthMode, Signature},
     server::Services,
@@ -37,7 +37,7 @@ use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle, time::timeout};
 use tonic::{Request, Response, Status, body::Body};
 use tower::util::MapRequestLayer;
 
-use crate::mocks::{config, eventually, group, publish};
+use crate::mocks::{capacity, config, eventually, fanout, group, publish};
 
 const USER: &str = "alice";
 const KEY: &str = "the secret key of a user";
@@ -114,12 +114,12 @@ impl Node {
         let directory = Arc::new(SharedDirectory::default());
         publish(&directory, vec![group("broker-a", 1, Some(&address), &[&address])], vec![]);
         // The gateway knows no leader, so that it makes no calls of its own.
-        let gateway =
-            Gateway::start_secured(&security, config(), NoLocal, SharedDirectory::default());
+        let unaware = Arc::new(SharedDirectory::default());
+        let gateway = Gateway::start(&security, config(), capacity(), Arc::new(NoLocal), unaware);
         let leader = Leader::default();
-        let switch = AdminSwitch::with_transport(transport.clone(), leader.clone(), directory);
+        let switch = AdminSwitch::new(transport.clone(), leader.clone(), directory);
         let admin = Arc::new(Protected(switch));
-        let users = AdminFanout::new(SharedDirectory::default());
+        let users = Arc::new(fanout(Arc::default()));
 
         let sockets = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&sockets);

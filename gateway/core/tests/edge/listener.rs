@@ -1,9 +1,9 @@
 //! One port for plaintext and TLS.
 
-use std::time::Duration;
+use std::{future::pending, sync::Arc, time::Duration};
 
-use crate::mocks::{access_point, client, code, config, from_client};
-use gateway_core::{Gateway, NoLocal, SharedDirectory, TlsConfig, listener};
+use crate::mocks::{access_point, client, code, config, from_client, gateway, security, services};
+use gateway_core::{NoLocal, Security, TlsConfig};
 use hyper_util::rt::TokioIo;
 use proto::v2::{HeartbeatRequest, messaging_service_client::MessagingServiceClient};
 use raftmq_client::Tls;
@@ -59,18 +59,15 @@ async fn a_certificate_from_files_is_shown_to_clients_that_verify() {
     let key = directory.path().join("key.pem");
     std::fs::write(&chain, made.cert.pem()).expect("a file");
     std::fs::write(&key, made.signing_key.serialize_pem()).expect("a file");
-    let tls = TlsConfig::from_files(&chain, &key).expect("both are fine");
+
     let swapped = TlsConfig::from_files(&key, &chain).expect_err("they are swapped");
     assert!(swapped.to_string().contains("key.pem"), "{swapped}");
 
     let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = port.local_addr().expect("bound").to_string();
-    let gateway = Gateway::start(config(), NoLocal, SharedDirectory::default());
-    tokio::spawn(
-        gateway_core::server::builder()
-            .add_service(gateway.service())
-            .serve_with_incoming(listener::incoming(vec![port], tls)),
-    );
+    let gateway = gateway(config(), NoLocal, Arc::default());
+    let incoming = security(&chain, &key).incoming(vec![port], 100);
+    tokio::spawn(services(&gateway).serve(incoming, pending()));
     let trusting = Tls::Roots { pem: made.cert.pem().into() };
     let mut trusting = over_tls(&address, connector(&trusting)).await.expect("it is verified");
     let beat = trusting.heartbeat(from_client(HeartbeatRequest::default())).await;
@@ -99,13 +96,9 @@ async fn garbage_ends_its_connection_and_no_other() {
 async fn connections_over_the_bound_are_closed_at_once() {
     let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = port.local_addr().expect("bound");
-    let tls = TlsConfig::self_signed(&["localhost".into()]).expect("a certificate");
-    let gateway = Gateway::start(config(), NoLocal, SharedDirectory::default());
-    tokio::spawn(
-        gateway_core::server::builder()
-            .add_service(gateway.service())
-            .serve_with_incoming(listener::incoming_with_limit(vec![port], tls, 1)),
-    );
+    let gateway = gateway(config(), NoLocal, Arc::default());
+    let incoming = Security::default().incoming(vec![port], 1);
+    tokio::spawn(services(&gateway).serve(incoming, pending()));
     let first = client(&address.to_string()).await;
     let beat = first.clone().heartbeat(HeartbeatRequest::default()).await;
     assert!(beat.is_ok());

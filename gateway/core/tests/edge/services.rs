@@ -2,24 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use gateway_core::{
-    AdminFanout, Gateway, LogLevel, NoLocal, Protected, SharedDirectory, TlsConfig, listener,
-    server::Services,
-};
+use gateway_core::NoLocal;
 use proto::{forward::forward_client::ForwardClient, v2::HeartbeatRequest};
 use tokio::{net::TcpListener, sync::oneshot, time::timeout};
 use tonic::{Code, Status, body::Body};
 use tower::{layer::layer_fn, service_fn};
 
-use crate::mocks::{access_point, client, config};
+use crate::mocks::{access_point, client, config, gateway, incoming, services};
 
 #[tokio::test]
 async fn the_last_layer_sees_calls_first_and_shutdown_ends_the_server() {
     let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = port.local_addr().expect("bound").to_string();
-    let tls = TlsConfig::self_signed(&["localhost".into()]).expect("a certificate");
-    let gateway = Gateway::start(config(), NoLocal, SharedDirectory::default());
-    let admin = || AdminFanout::new(SharedDirectory::default());
+    let gateway = gateway(config(), NoLocal, Arc::default());
+
     let rejecting = |message: &'static str| {
         layer_fn(move |_inner| {
             service_fn(move |_: http::Request<Body>| {
@@ -29,10 +25,10 @@ async fn the_last_layer_sees_calls_first_and_shutdown_ends_the_server() {
     };
     let (stop, stopped) = oneshot::channel::<()>();
     let server = tokio::spawn(
-        Services::new(&gateway, Arc::new(Protected(admin())), &admin(), LogLevel::default())
+        services(&gateway)
             .layer(rejecting("inner"))
             .layer(rejecting("outer"))
-            .serve(listener::incoming(vec![port], tls), async { stopped.await.unwrap_or(()) }),
+            .serve(incoming(port), async { stopped.await.unwrap_or(()) }),
     );
 
     let status = client(&address).await.heartbeat(HeartbeatRequest::default()).await.unwrap_err();

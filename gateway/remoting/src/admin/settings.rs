@@ -14,7 +14,10 @@ use proto::{
 };
 
 use super::admin;
-use crate::call::{Call, Outcome, success};
+use crate::{
+    NodeKind,
+    call::{Call, Outcome, success},
+};
 
 /// The limit of classic producers while `max_delay` is not set.
 const CLASSIC_MAX_DELAY: &str = "3days";
@@ -46,8 +49,8 @@ pub(crate) async fn config(call: &mut Call) -> Outcome {
 /// A broker stands in for a NameServer, and shows its own settings.
 pub(crate) async fn name_server_config(call: &mut Call) -> Outcome {
     call.authorize("GetNamesrvConfig", [Permission::cluster(Actions::GET)])?;
-    let Some(values) = call.server.name_server_settings.get() else { return config(call).await };
-    Ok(success().with_body(properties(values, &listener(call, values))))
+    let NodeKind::NameServer { settings } = &call.server.node else { return config(call).await };
+    Ok(success().with_body(properties(settings, &listener(call, settings))))
 }
 
 pub(crate) fn update_name_server_config(call: &mut Call) -> Outcome {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
-use gateway_core::{access_point::AccessPoint, forward::channels::Lane};
+use gateway_core::{Gateway, forward::channels::Lane};
 use parking_lot::{Mutex, MutexGuard};
 use proto::{
     BrokerName, ConsumerGroup, Queue, QueueId, classic,
@@ -39,7 +39,7 @@ enum State {
 }
 
 pub(crate) struct Replicas {
-    access_point: AccessPoint,
+    gateway: Gateway,
     /// By client address: the result of the last watch of each replica.
     watched: Mutex<HashMap<String, State>>,
     /// When a replica last stopped responding without having released its clients.
@@ -47,8 +47,8 @@ pub(crate) struct Replicas {
 }
 
 impl Replicas {
-    pub(crate) fn new(access_point: AccessPoint) -> Self {
-        Self { access_point, watched: Mutex::default(), last_crash: watch::Sender::new(None) }
+    pub(crate) fn new(gateway: Gateway) -> Self {
+        Self { gateway, watched: Mutex::default(), last_crash: watch::Sender::new(None) }
     }
 
     fn watched(&self) -> MutexGuard<'_, HashMap<String, State>> {
@@ -65,15 +65,15 @@ impl Replicas {
     }
 
     fn addresses(&self, broker: &BrokerName) -> Vec<String> {
-        let Some(view) = self.access_point.directory().group(broker) else { return Vec::new() };
-        let own = &self.access_point.inner.config.access_point;
+        let Some(view) = self.gateway.directory().group(broker) else { return Vec::new() };
+        let own = &self.gateway.inner.config.access_point;
 
         let addresses = view.members.iter().map(|member| member.client_address.clone());
         addresses.filter(|address| !address.is_empty() && address != own).collect()
     }
 
     async fn client(&self, address: &str) -> Result<ClassicPullsClient<Channel>, Status> {
-        let channels = &self.access_point.inner.forwarder.channels;
+        let channels = &self.gateway.inner.forwarder.channels;
         match channels.get(address, Lane::Unary).await {
             Ok(channel) => Ok(ClassicPullsClient::new(channel)),
             Err(_) => Err(Status::unavailable("failed to connect")),

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use gateway_core::internal::client_reset;
+use gateway_core::remoting::client_reset;
 use proto::{Queue, QueueOffset};
 
 use crate::{call::Call, cursor::CursorKey};

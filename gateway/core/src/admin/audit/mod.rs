@@ -3,10 +3,9 @@
 
 pub(super) mod changes;
 mod json;
-pub(crate) mod record;
+mod record;
 mod rpcs;
 mod values;
 
-pub use self::record::{Origin, audit_backup};
-pub use self::record::{Record, UNKNOWN};
+pub use self::record::{Origin, Record, UNKNOWN, audit_backup, audit_broker_change};
 pub(super) use self::{json::to_json, rpcs::audited};

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     Caller,
-    admin::{Fanout, declaration::Rpc},
+    admin::{AdminFanout, declaration::Rpc},
     auth::{Access, Declared},
     delegate::RpcFuture,
     listener::ConnectionInfo,
@@ -24,7 +24,7 @@ use crate::{
 /// Runs `call`, and records it if a client asks for a change. The old and new values are read
 /// through `fanout`.
 pub(in crate::admin) fn audited<'a, R: Rpc>(
-    fanout: &'a Fanout,
+    fanout: &'a AdminFanout,
     request: Request<R::Request>,
     call: impl FnOnce(Request<R::Request>) -> RpcFuture<'a, R::Response> + Send + 'a,
 ) -> RpcFuture<'a, R::Response> {
@@ -62,7 +62,7 @@ struct Running {
 }
 
 async fn begin_all(
-    fanout: &Fanout,
+    fanout: &AdminFanout,
     head: &mut Request<()>,
     operation: &'static str,
     changes: Vec<Change>,
@@ -78,7 +78,7 @@ async fn begin_all(
 }
 
 async fn end_all(
-    fanout: &Fanout,
+    fanout: &AdminFanout,
     all: Vec<Running>,
     response: Result<AuditedResponse<'_>, &Status>,
 ) {
@@ -88,7 +88,7 @@ async fn end_all(
 }
 
 async fn begin(
-    fanout: &Fanout,
+    fanout: &AdminFanout,
     head: &Request<()>,
     operation: &'static str,
     change: Change,
@@ -114,7 +114,7 @@ async fn begin(
 }
 
 async fn end(
-    fanout: &Fanout,
+    fanout: &AdminFanout,
     running: Running,
     response: Result<AuditedResponse<'_>, &Status>,
 ) -> Record {

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     Caller,
-    admin::{Fanout, calls},
+    admin::{AdminFanout, calls},
 };
 
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const TIMEOUT_SHARE: u32 = 4;
 /// The value in each broker group: `null` where the subject does not exist, and [`UNKNOWN`] where it
 /// could not be read.
 pub(super) fn read<'a>(
-    fanout: &'a Fanout,
+    fanout: &'a AdminFanout,
     caller: &Caller,
     change: &'a Change,
 ) -> BoxFuture<'a, Value> {
@@ -65,7 +65,7 @@ pub(super) fn read<'a>(
 
 /// Reads from one leader. Each method returns `None` if that fails.
 struct Reader<'a> {
-    fanout: &'a Fanout,
+    fanout: &'a AdminFanout,
     node: &'a Caller,
     group: &'a BrokerName,
     name: &'a str,

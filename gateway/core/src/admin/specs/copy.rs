@@ -13,13 +13,13 @@ use proto::{
 use super::write::Write;
 use crate::{
     Caller,
-    admin::{Fanout, fanout::caller, merge},
+    admin::{AdminFanout, fanout::caller, merge},
 };
 
 /// Maximum concurrent writes to one broker group.
 const CONCURRENCY: usize = 32;
 
-impl Fanout {
+impl AdminFanout {
     /// `from` includes `to`; those of the others that fail are left out. See `SpecParts` for
     /// `is_copy`.
     pub(super) async fn copy_shared_settings(
@@ -83,13 +83,16 @@ impl Fanout {
         Ok(())
     }
 
-    /// Boxed, so that it is compiled here and not in the broker.
-    pub(in crate::admin) fn copy_all_settings<'a>(
-        &'a self,
-        to: &'a tonic::Request<BrokerName>,
-    ) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(async {
-            let caller = caller(to);
+    /// Gives a broker group the consumer group settings and quotas that are newer in the others.
+    ///
+    /// # Errors
+    /// A broker group failed.
+    pub fn copy_settings_to(
+        &self,
+        to: tonic::Request<BrokerName>,
+    ) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let caller = caller(&to);
             let groups = self.groups(&caller).await?;
             let to = std::slice::from_ref(to.get_ref());
             self.copy_shared_settings(&caller, &groups, to, true).await

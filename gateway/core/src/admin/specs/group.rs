@@ -9,11 +9,11 @@ use proto::{
 use super::write::{Mode, Write};
 use crate::{
     Caller,
-    admin::{Fanout, fanout::rejected, settings::next_version},
+    admin::{AdminFanout, fanout::rejected, settings::next_version},
     status::Refusal,
 };
 
-impl Fanout {
+impl AdminFanout {
     /// The broker groups that can be reached store it, and the error names the others.
     pub(super) async fn alter_group(
         &self,

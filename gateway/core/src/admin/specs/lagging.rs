@@ -14,12 +14,12 @@ use proto::{
 use super::leftovers::keepers;
 use crate::{
     Caller,
-    admin::{Fanout, merge, merge::Responses},
+    admin::{AdminFanout, merge, merge::Responses},
 };
 
 type Catalogs = [(BrokerName, Catalog)];
 
-impl Fanout {
+impl AdminFanout {
     /// `merged` has the newest parts of `catalogs`.
     pub(super) async fn lagging(
         &self,

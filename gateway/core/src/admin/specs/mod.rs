@@ -21,10 +21,10 @@ mod write;
 use proto::admin::{AlterSpecRequest, AlterSpecResponse, Error};
 
 use self::write::Mode;
-use super::{Fanout, fanout::rejected};
+use super::{AdminFanout, fanout::rejected};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn alter(
         &self,
         caller: &Caller,

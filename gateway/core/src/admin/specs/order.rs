@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     Caller,
-    admin::{Fanout, fanout::rejected, merge::Responses},
+    admin::{AdminFanout, fanout::rejected, merge::Responses},
     forward::operation::queues::QueueConfigs,
 };
 
@@ -90,7 +90,7 @@ fn stale_route_seconds(stored: &StoredTopic, to: &BrokerName) -> Option<u64> {
     (!left.is_zero()).then(|| left.min(STALE_ROUTE).as_secs() + 1)
 }
 
-impl Fanout {
+impl AdminFanout {
     /// Empty if the change keeps every order that the brokers know of.
     pub(super) async fn order_warning(
         &self,

@@ -1,5 +1,7 @@
 //! Reads the stored parts of specifications from the leaders.
 
+use std::time::{Duration, Instant};
+
 use futures::future::{BoxFuture, join_all};
 use proto::{
     BrokerName, Topic,
@@ -14,7 +16,7 @@ use proto::{
 
 use crate::{
     Caller,
-    admin::{Fanout, calls, fanout::rejected, merge::Responses, newer_calls::IfKnown},
+    admin::{AdminFanout, calls, fanout::rejected, merge::Responses, newer_calls::IfKnown},
     forward::operation::{group_options::ListGroupOptions, queues::QueueConfigs},
 };
 
@@ -23,7 +25,7 @@ fn unless<T>(error: Option<Error>, value: T) -> Result<T, Error> {
     error.map_or(Ok(value), Err)
 }
 
-impl Fanout {
+impl AdminFanout {
     /// The newest parts of all broker groups. With an error, those of the ones that responded.
     pub(in crate::admin) async fn specs(
         &self,
@@ -112,75 +114,29 @@ impl Fanout {
         groups.iter().cloned().zip(join_all(calls.collect::<Vec<_>>()).await).collect()
     }
 
-    /// Boxed, so that it is compiled here and not in the broker.
-    pub(in crate::admin) fn catalog<'a>(
+    /// The specifications that one broker group stores.
+    ///
+    /// # Errors
+    /// Its leader did not respond in time.
+    pub fn catalog_of<'a>(
         &'a self,
-        caller: &'a Caller,
         group: &'a BrokerName,
-        request: &'a ListSpecsRequest,
+        request: ListSpecsRequest,
+        timeout: Duration,
     ) -> BoxFuture<'a, Result<Catalog, Error>> {
         Box::pin(async move {
-            let call = self.call::<IfKnown<calls::ListSpecs>>(caller, group, request.clone());
-            match call.await? {
-                Some(response) => {
-                    unless(response.error, response.listing.unwrap_or_default().into())
-                }
-                None => self.catalog_of_older_release(caller, group, request).await,
-            }
+            self.catalog(&Caller::this_node(Instant::now() + timeout), group, &request).await
         })
     }
 
-    async fn catalog_of_older_release(
+    async fn catalog(
         &self,
         caller: &Caller,
         group: &BrokerName,
         request: &ListSpecsRequest,
     ) -> Result<Catalog, Error> {
-        let only = |name: &str, all: bool| if all { String::new() } else { name.to_owned() };
-        let topic = only(&request.topic, request.all_topics);
-        let consumers = only(&request.group, request.all_groups);
-        let mut caller = caller.clone();
-        caller.scope.topic = topic.parse().ok();
-        caller.scope.group = consumers.parse().ok();
-        let caller = &caller;
-        let mut listing = SpecListing::default();
-
-        if request.all_topics || !topic.is_empty() {
-            let topics = self.call::<calls::ListTopics>(caller, group, ListTopicsRequest {});
-            listing.topics =
-                topics.await.and_then(|response| unless(response.error, response.topics))?;
-            let mut list = ListQueueConfigsRequest::default();
-            list.topic.clone_from(&topic);
-            let queues = self.call::<QueueConfigs>(caller, group, list).await?;
-            listing.feature_level = queues.feature_level;
-            listing.queues = unless(queues.error, queues.queues)?;
-        }
-        if request.all_groups || !consumers.is_empty() {
-            let groups = self.call::<calls::ListGroups>(caller, group, ListGroupsRequest {});
-            listing.groups =
-                groups.await.and_then(|response| unless(response.error, response.groups))?;
-            let mut list = ListGroupOptionsRequest::default();
-            list.group.clone_from(&consumers);
-            let options = self.call::<ListGroupOptions>(caller, group, list);
-            listing.options =
-                options.await.and_then(|response| unless(response.error, response.options))?;
-        }
-        if !listing.topics.is_empty() || !listing.groups.is_empty() {
-            let (kind, name) = match (listing.topics.is_empty(), listing.groups.is_empty()) {
-                (false, true) if !topic.is_empty() => (LimitedKind::Topic, topic.clone()),
-                (true, false) if !consumers.is_empty() => (LimitedKind::Group, consumers.clone()),
-                _ => (LimitedKind::Unspecified, String::new()),
-            };
-            let list = ListAttributesRequest { kind: kind.into(), name };
-            let attributes = self.call::<IfKnown<calls::ListAttributes>>(caller, group, list);
-            let attributes = attributes.await?.unwrap_or_default();
-            listing.attributes = unless(attributes.error, attributes.attributes)?;
-        }
-        // The first releases ignore the scope.
-        let mut catalog = Catalog::from(listing);
-        catalog.topics.retain(|name, _| topic.is_empty() || *name == topic);
-        catalog.groups.retain(|name, _| consumers.is_empty() || *name == consumers);
-        Ok(catalog)
+        let response = self.call::<calls::ListSpecs>(caller, group, request.clone()).await?;
+        response.error.map_or(Ok(response.listing.unwrap_or_default().into()), Err)
     }
 }
 

@@ -14,10 +14,10 @@ use proto::{
 use super::write::Mode;
 use crate::{
     Caller,
-    admin::{Fanout, fanout::rejected},
+    admin::{AdminFanout, fanout::rejected},
 };
 
-impl Fanout {
+impl AdminFanout {
     pub(in crate::admin) async fn put(
         &self,
         caller: &Caller,

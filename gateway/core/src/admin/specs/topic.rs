@@ -22,7 +22,7 @@ use super::{
 use crate::{
     Caller, TopicRoute,
     admin::{
-        Fanout,
+        AdminFanout,
         fanout::{chosen, rejected},
         merge::Responses,
         settings::next_version,
@@ -34,7 +34,7 @@ use crate::{
 /// A new broker group reaches its feature level within a second of its first election.
 const LEVEL_TIMEOUT: Duration = Duration::from_millis(1200);
 
-impl Fanout {
+impl AdminFanout {
     /// A change of the route needs all hosts. The retention and the attributes are stored by those
     /// that can be reached, and the error names the others.
     pub(super) async fn alter_topic(

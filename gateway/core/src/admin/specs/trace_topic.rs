@@ -7,12 +7,12 @@ use proto::{
 };
 
 use super::write::Mode;
-use crate::{Caller, admin::Fanout};
+use crate::{Caller, admin::AdminFanout};
 
 /// Concurrent changes of traced topics all create the trace topic, and one may override another.
 const MAX_ATTEMPTS: usize = 4;
 
-impl Fanout {
+impl AdminFanout {
     /// Completes the change of a topic. The node creates the trace topic itself, so the right to
     /// change the traced topic is enough.
     pub(super) fn with_trace_topic<'a>(

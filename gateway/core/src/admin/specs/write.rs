@@ -13,7 +13,7 @@ use proto::{
 
 use crate::{
     Caller,
-    admin::{Fanout, calls, merge::Responses},
+    admin::{AdminFanout, calls, merge::Responses},
 };
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -35,7 +35,7 @@ pub(super) struct Write {
     pub(super) parts: SpecParts,
 }
 
-impl Fanout {
+impl AdminFanout {
     /// Stores the parts, unless a leader refuses its own. `unreachable` are the broker groups that
     /// need them too. New hosts come first: as soon as one host has a placement, messages are sent to
     /// all of them.

@@ -22,7 +22,7 @@ use serde_json::Value;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Fanout,
+    AdminFanout,
     audit::{self, to_json},
     calls,
     fanout::{caller, rejected},
@@ -46,7 +46,7 @@ struct ClusterUsers {
     failures: Vec<String>,
 }
 
-impl Fanout {
+impl AdminFanout {
     async fn read_users(&self, caller: &Caller, name: &str) -> Result<ClusterUsers, Error> {
         let groups = self.groups(caller).await?;
         let clusters: BTreeSet<String> =
@@ -193,7 +193,7 @@ fn authorized<R: Declared>(request: &Request<R>) -> Result<(Caller, Access), Sta
 }
 
 #[tonic::async_trait]
-impl Users for Fanout {
+impl Users for AdminFanout {
     async fn change_user(
         &self,
         request: Request<ChangeUserRequest>,

@@ -52,7 +52,7 @@ impl<const BULK: bool> Operation for Classic<BULK> {
         request: ReaderRequest,
     ) -> Result<Response, Failure> {
         let reader = request.reader.unwrap_or_default();
-        Ok(local.classic_as_reader(caller, request.request.unwrap_or_default(), reader).await?)
+        Ok(local.classic(caller, request.request.unwrap_or_default(), reader).await?)
     }
 
     async fn streamed(

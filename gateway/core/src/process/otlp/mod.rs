@@ -24,8 +24,6 @@ use tracing::{info, warn};
 use self::convert::attribute;
 use super::blocking::run_blocking;
 
-#[doc(hidden)]
-pub use RenderMetrics as Page;
 pub use push::{Endpoint, PushError};
 
 /// Minimum time between pushes: each costs as much as a scrape.

@@ -14,5 +14,3 @@ pub use self::{
     setting::{AnySetting, Setting, SettingValues},
     shared::*,
 };
-#[doc(hidden)]
-pub use crate::compat::keys::{OTLP_KEYS, ROUTE_KEYS, TRACING_KEYS};

@@ -15,8 +15,8 @@ use crate::{
 /// The keys and parsers of one server's settings. It lives in a `static`.
 #[derive(Debug)]
 pub struct Schema {
-    pub(crate) keys: Vec<Key>,
-    pub(crate) settings: Vec<&'static dyn AnySetting>,
+    keys: Vec<Key>,
+    settings: Vec<&'static dyn AnySetting>,
 }
 
 impl Schema {

@@ -73,11 +73,6 @@ impl SettingValues {
         (setting.parse)(self.text(setting)).expect("values are validated when they are loaded")
     }
 
-    /// Sets a value from code. It must be valid.
-    pub fn set(&mut self, key: &'static str, text: &str) {
-        self.0.insert(key, text.to_owned());
-    }
-
     pub(super) fn text(&self, setting: &dyn AnySetting) -> &str {
         self.0.get(setting.key().name).map_or(setting.default(), String::as_str)
     }

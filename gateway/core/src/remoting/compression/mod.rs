@@ -32,7 +32,6 @@ const SKIPPABLE: u32 = 0x184D_2A50;
 
 /// The format of a compressed body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Compression {
     /// One zlib stream, from a classic producer.
     Zlib,

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use gateway_core::{
-    AdminFanout, AdminSwitch, Gateway, LogLevel, Protected, SharedDirectory, TlsConfig, listener,
-    server::Services,
+    AdminSwitch, LogLevel, Protected, SharedDirectory, server::Services, transport::Transport,
 };
 use parking_lot::Mutex;
 use proto::{
@@ -29,7 +28,7 @@ use proto::{
 use tokio::net::TcpListener;
 use tonic::{Request, Response};
 
-use super::{ScriptedBroker, group, publish};
+use super::{ScriptedBroker, fanout, gateway, group, incoming, publish};
 
 /// A broker's local admin service, which records its requests.
 #[derive(Debug, Clone)]
@@ -256,15 +255,14 @@ pub(crate) async fn broker(
     let address = port.local_addr().expect("bound").to_string();
     let scripted = ScriptedBroker::leading(name);
     let fake = FakeAdmin { name, scripted: scripted.clone(), recorded: Arc::default() };
-    let tls = TlsConfig::self_signed(&["localhost".into()]).expect("a certificate");
     let config = gateway_core::Config::new(name, 1);
-    let gateway = Gateway::start(config, scripted.clone(), Arc::clone(directory));
-    let admin = AdminSwitch::new(fake.clone(), Arc::clone(directory));
-    let users = AdminFanout::new(Arc::clone(directory));
+    let gateway = gateway(config, scripted.clone(), Arc::clone(directory));
+    let admin = AdminSwitch::new(Transport::default(), fake.clone(), Arc::clone(directory));
+    let users = Arc::new(fanout(Arc::clone(directory)));
     tokio::spawn(
         Services::new(&gateway, Arc::new(Protected(admin)), &users, LogLevel::default())
             .add_service(SessionsServer::new(scripted))
-            .serve(listener::incoming(vec![port], tls), std::future::pending()),
+            .serve(incoming(port), std::future::pending()),
     );
     (address, fake)
 }

@@ -7,8 +7,9 @@ use futures::{StreamExt, stream};
 use gateway_core::{Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute};
 use parking_lot::{Mutex, MutexGuard};
 use proto::{
-    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic,
+    BrokerName, ClientId, ConsumerGroup, SendMessageRequest, Topic, admin, classic,
     hop::CallId,
+    hop_rpc::{Reader, ReportDenialsRequest},
     session::{
         DescribeGroupRequest, DescribeTopicRequest, DescribeTopicResponse, Down, GroupSettings,
         ListMembersRequest, ListMembersResponse, Placement, Up, sessions_server::Sessions, up,
@@ -286,6 +287,41 @@ impl Local for ScriptedBroker {
         let created = super::topic(topic.as_str(), &[self.name.as_str()]);
         state.topics.push(created.clone());
         Ok(Some(created))
+    }
+
+    async fn sync_lite_subscription(
+        &self,
+        _: &Caller,
+        _: v2::SyncLiteSubscriptionRequest,
+    ) -> Result<v2::SyncLiteSubscriptionResponse, LeaderError> {
+        Err(LeaderError::NotDone)
+    }
+
+    async fn classic(
+        &self,
+        _: &Caller,
+        _: classic::Request,
+        _: Reader,
+    ) -> Result<classic::Response, LeaderError> {
+        Err(LeaderError::NotDone)
+    }
+
+    fn note_denials(&self, _: ReportDenialsRequest) -> Result<(), LeaderError> {
+        Ok(())
+    }
+
+    async fn queue_configs(
+        &self,
+        _: admin::ListQueueConfigsRequest,
+    ) -> Result<admin::ListQueueConfigsResponse, LeaderError> {
+        Ok(Default::default())
+    }
+
+    async fn group_options(
+        &self,
+        _: admin::ListGroupOptionsRequest,
+    ) -> Result<admin::ListGroupOptionsResponse, LeaderError> {
+        Ok(Default::default())
     }
 
     async fn group_settings(&self, group: &ConsumerGroup) -> Result<GroupSettings, LeaderError> {

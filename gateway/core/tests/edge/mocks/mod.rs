@@ -12,7 +12,7 @@ use std::{
 };
 
 use gateway_core::{
-    Config, Gateway, GroupView, MemberView, NoLocal, SharedDirectory, TopicRoute, directory::View,
+    Config, GroupView, MemberView, NoLocal, SharedDirectory, TopicRoute, directory::View,
 };
 use proto::{
     BrokerName, SendMessageRequest,
@@ -26,7 +26,7 @@ pub(crate) use self::{
     admin::{FakeAdmin, two_groups},
     leader::{Poll, Script, ScriptedBroker},
     loopback::LoopbackServer,
-    node::{start_broker, start_node},
+    node::{capacity, fanout, gateway, incoming, security, services, start_broker, start_node},
 };
 
 /// Waits for a condition, ten seconds at most.
@@ -111,7 +111,7 @@ pub(crate) fn access_point() -> (LoopbackServer, Arc<SharedDirectory>) {
 pub(crate) fn access_point_holding(hold: Duration) -> (LoopbackServer, Arc<SharedDirectory>) {
     let directory = Arc::new(SharedDirectory::default());
     let seen = Arc::clone(&directory);
-    let node = start_node(move || Gateway::start(Config { hold, ..config() }, NoLocal, seen), None);
+    let node = start_node(move || gateway(Config { hold, ..config() }, NoLocal, seen), None);
     (node, directory)
 }
 

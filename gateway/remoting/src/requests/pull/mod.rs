@@ -202,16 +202,21 @@ fn parse(call: &mut Call, header: &Header) -> Result<Parsed, Rejection> {
     reader.shares_offsets |= reader.client == 0 && inline;
     reader.shares_offsets &= flags & LITE_PULL == 0;
 
-    let wait_until = Instant::now() + wait;
-    let mut request = ClassicPull::new(group, queue, wait_until, call.caller.deadline + wait);
-    request.reader = reader;
-    request.offset = QueueOffset(offset.try_into().unwrap_or(0));
-    request.max_messages = field("maxMsgNums").required()?;
-    request.max_bytes = unsigned("maxMsgBytes")?.unwrap_or(0);
-    request.filter = inline.then(|| filter(expression_type, text("subscription")).into());
-    request.subscription_version = field("subVersion").optional()?.unwrap_or_default();
-    request.checks_tags = expression_type == "TAG";
-    request.client = call.client_id().parse().ok();
+    let request = ClassicPull {
+        group,
+        queue,
+        offset: QueueOffset(offset.try_into().unwrap_or(0)),
+        max_messages: field("maxMsgNums").required()?,
+        max_bytes: unsigned("maxMsgBytes")?.unwrap_or(0),
+        filter: inline.then(|| filter(expression_type, text("subscription")).into()),
+        subscription_version: field("subVersion").optional()?.unwrap_or_default(),
+        checks_tags: expression_type == "TAG",
+        is_repositioned: false,
+        client: call.client_id().parse().ok(),
+        reader,
+        wait_until: Instant::now() + wait,
+        deadline: call.caller.deadline + wait,
+    };
 
     Ok(Parsed { request, is_negative: offset < 0, commit, share: call.admit_poll(PollKind::Pull)? })
 }

@@ -18,7 +18,6 @@ pub struct Dialect {
 
 /// A key of RocketMQ's that is one of our settings.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Mapping {
     pub theirs: &'static str,
     pub ours: &'static str,
@@ -88,7 +87,6 @@ impl Dialect {
         self.fixed.iter().copied().flatten()
     }
 
-    #[doc(hidden)]
     pub fn fixed(&self, key: &str) -> Option<&'static Fixed> {
         self.all_fixed().find(|fixed| fixed.key.eq_ignore_ascii_case(key))
     }
@@ -105,7 +103,6 @@ impl Dialect {
     }
 
     /// Each key that has a value here, as RocketMQ writes it.
-    #[doc(hidden)]
     pub fn report(&self, values: &Values) -> Vec<(&'static str, String)> {
         let mapped = self.mapped.iter().map(|mapping| (mapping.theirs, mapping.value(values)));
         let fixed = self.all_fixed().map(|fixed| (fixed.key, fixed.value(values)));
