@@ -18,8 +18,7 @@ use tonic::{Request, metadata::MetadataMap};
 pub(crate) struct Namespace<'a>(pub(crate) &'a str);
 
 impl<'a> Namespace<'a> {
-    /// A forwarded request has none. It was authorized under the names that it has now, and an
-    /// access point of an earlier release forwards the header without applying it.
+    /// A forwarded request has none. It was authorized under the names that it has now.
     pub(crate) fn of(metadata: &'a MetadataMap) -> Self {
         let header = metadata.get(header::NAMESPACE).filter(|_| !metadata.contains_key(hop::HOP));
         Self(header.and_then(|value| value.to_str().ok()).unwrap_or_default())

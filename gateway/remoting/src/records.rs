@@ -16,8 +16,8 @@ use proto::{
 /// Bytes of the records of one frame, unless the first alone is larger. A pop has no more.
 const BODY_BYTES: usize = 8 << 20;
 
-/// Decodes a stored message. An older leader leaves a gRPC producer's GZIP body to be decompressed
-/// here.
+/// Decodes a stored message. A half message arrives as it was sent, so a gRPC producer's GZIP body
+/// is decompressed here.
 pub(super) fn decode(stored: Bytes) -> Result<Message, Rejection> {
     let mut message = Message::decode(stored).map_err(Rejection::failed)?;
     let system = message.system_properties.as_ref();
@@ -64,8 +64,8 @@ fn keep_last(out: &mut Vec<u8>, start: usize) -> bool {
     fits
 }
 
-/// The records of popped messages, each changed by `stamp`. Only an older leader grants more than
-/// fit; the rest then come back after their invisible duration.
+/// The records of popped messages, each changed by `stamp`. The leader limits its grant; any that
+/// still do not fit the frame come back after their invisible duration.
 pub(super) fn popped(
     messages: Vec<Stored>,
     store_host: SocketAddr,

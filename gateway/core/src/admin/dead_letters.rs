@@ -31,7 +31,7 @@ impl AdminFanout {
     ) -> Result<ResendDeadLettersResponse, Error> {
         let group = vec![self.one_group(caller, &request.broker_name).await?];
         let mut responses =
-            self.call_each_newer::<calls::ResendDeadLetters>(caller, group, request).await;
+            self.call_each::<calls::ResendDeadLetters>(caller, group, request).await;
         let (_, response) = responses.remove(0);
         response
     }

@@ -81,8 +81,7 @@ pub(super) struct Audit<M: Method> {
 ///
 /// | route | the call goes to |
 /// |---|---|
-/// | `leader(name)` | the leader of the named broker group, or of the only one. A leader that lacks the RPC rejects it |
-/// | `leader_or_empty(name)` | the leader of the named broker group. If it lacks the RPC, the response is empty |
+/// | `leader(name)` | the leader of the named broker group, or of the only one |
 /// | `this_node(refusal)` | the broker that receives it. A NameServer responds with the refusal |
 /// | `custom(method)` | a method of [`AdminFanout`], which calls leaders and merges their responses |
 macro_rules! declare {
@@ -154,10 +153,7 @@ macro_rules! route {
         }
     };
     (leader($broker_name:expr)) => {
-        declaration::route!(custom(AdminFanout::call_newer::<Self>, $broker_name));
-    };
-    (leader_or_empty($broker_name:expr)) => {
-        declaration::route!(custom(AdminFanout::call_if_known::<Self>, $broker_name));
+        declaration::route!(custom(AdminFanout::call_named::<Self>, $broker_name));
     };
     (custom($method:expr $(, $argument:expr)?)) => {
         fn route(

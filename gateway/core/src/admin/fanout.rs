@@ -77,6 +77,21 @@ impl AdminFanout {
         response.await.map(erased::response::<O>)
     }
 
+    /// Calls the leader of the named broker group, or of the only one.
+    pub(super) async fn call_named<O: Call>(
+        &self,
+        caller: &Caller,
+        request: O::Request,
+        broker_name: fn(&O::Request) -> &str,
+    ) -> Result<O::Response, Error> {
+        let broker_name = broker_name(&request);
+        let named = (!broker_name.is_empty()).then(|| broker_name.to_owned());
+        let [group] = &chosen(&self.groups(caller).await?, named.as_slice())?[..] else {
+            return Err(rejected("there are several broker groups; name one".to_owned()));
+        };
+        self.call::<O>(caller, group, request).await
+    }
+
     /// Sends the same request to each of `groups`, concurrently.
     pub(super) async fn call_each<O: Call>(
         &self,

@@ -5,7 +5,7 @@ use proto::admin::{
     ReleaseHandoverResponse,
 };
 
-use super::{AdminFanout, calls, fanout::rejected, merge::Responses, newer_calls::IfKnown};
+use super::{AdminFanout, calls, fanout::rejected, merge::Responses};
 use crate::Caller;
 
 impl AdminFanout {
@@ -21,11 +21,10 @@ impl AdminFanout {
             "" => self.groups(caller).await?,
             topic => self.owners(caller, topic, "").await?,
         };
-        // A leader of an earlier release holds nothing back.
-        let parts = self.call_each::<IfKnown<calls::ListHandovers>>(caller, groups, request).await;
-        let parts = Responses::of(parts, |part| part.as_mut()?.error.take());
+        let parts = self.call_each::<calls::ListHandovers>(caller, groups, request).await;
+        let parts = Responses::of(parts, |part| part.error.take());
         let mut merged = ListHandoversResponse { error: parts.error(), ..Default::default() };
-        for part in parts.succeeded.into_iter().flatten() {
+        for part in parts.succeeded {
             merged.held.extend(part.held);
             merged.backlogs.extend(part.backlogs);
             merged.unconfirmed.extend(part.unconfirmed);
@@ -39,7 +38,7 @@ impl AdminFanout {
         request: ReleaseHandoverRequest,
     ) -> Result<ReleaseHandoverResponse, Error> {
         let hosts = self.owners(caller, &request.topic, "").await?;
-        let parts = self.call_each_newer::<calls::ReleaseHandover>(caller, hosts, request).await;
+        let parts = self.call_each::<calls::ReleaseHandover>(caller, hosts, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
         Ok(ReleaseHandoverResponse {
             error: parts.error_unless_known(),

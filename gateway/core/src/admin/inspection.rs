@@ -24,7 +24,7 @@ impl AdminFanout {
         request: ListStatsRequest,
     ) -> Result<ListStatsResponse, Error> {
         let groups = self.groups(caller).await?;
-        let responses = self.call_each_newer::<calls::ListStats>(caller, groups, request).await;
+        let responses = self.call_each::<calls::ListStats>(caller, groups, request).await;
         let responses = Responses::of(responses, |response| response.error.take());
         let mut merged = ListStatsResponse { error: responses.error(), ..Default::default() };
         if merged.error.is_none() {
@@ -50,7 +50,7 @@ impl AdminFanout {
             }
             _ => self.owners(caller, &request.topic, "").await?,
         };
-        let parts = self.call_each_newer::<calls::PreviewRetention>(caller, groups, request).await;
+        let parts = self.call_each::<calls::PreviewRetention>(caller, groups, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
         let mut merged = PreviewRetentionResponse {
             error: parts.error(),
@@ -71,7 +71,7 @@ impl AdminFanout {
     ) -> Result<PreviewDeletionResponse, Error> {
         // A deletion goes to every broker group, whatever the topic's route says.
         let groups = self.groups(caller).await?;
-        let parts = self.call_each_newer::<calls::PreviewDeletion>(caller, groups, request).await;
+        let parts = self.call_each::<calls::PreviewDeletion>(caller, groups, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
 
         Ok(PreviewDeletionResponse {
@@ -87,7 +87,7 @@ impl AdminFanout {
     ) -> Result<BrowseMessagesResponse, Error> {
         let max = if request.max == 0 { PAGE_MESSAGES } else { request.max as usize };
         let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
-        let pages = self.call_each_newer::<calls::BrowseMessages>(caller, owners, request).await;
+        let pages = self.call_each::<calls::BrowseMessages>(caller, owners, request).await;
         let pages = Responses::of(pages, |page| page.error.take());
         // A partial page would look complete.
         pages.error().map_or(Ok(()), Err)?;
@@ -107,7 +107,7 @@ impl AdminFanout {
         let max = if query.max == 0 { usize::MAX } else { query.max as usize };
         let oldest_first = request.oldest_first;
         let owners = self.owners(caller, &query.topic, &query.broker_name).await?;
-        let pages = self.call_each_newer::<calls::ScanMessages>(caller, owners, request).await;
+        let pages = self.call_each::<calls::ScanMessages>(caller, owners, request).await;
         let pages = Responses::of(pages, |page| page.error.take());
         pages.error().map_or(Ok(()), Err)?;
 

@@ -59,7 +59,7 @@ impl AdminFanout {
             // After a change of the placement, any host may have a message.
             let mut check = request.clone();
             check.dry_run = true;
-            let parts = self.call_each_newer::<calls::ImportMessages>(caller, hosts.clone(), check);
+            let parts = self.call_each::<calls::ImportMessages>(caller, hosts.clone(), check);
             let parts = Responses::of(parts.await, |part| part.error.take());
             parts.error().map_or(Ok(()), Err)?;
             add_quotas(&mut response, &parts.succeeded);
@@ -79,7 +79,7 @@ impl AdminFanout {
                 .extend(messages.extract_if(.., |message| message.broker_name == host.as_str()));
             // The nonce makes a retry safe.
             (!part.messages.is_empty())
-                .then(|| self.call_each_newer::<calls::ImportMessages>(caller, vec![host], part))
+                .then(|| self.call_each::<calls::ImportMessages>(caller, vec![host], part))
         });
         let parts = join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten().collect();
         let parts = Responses::of(parts, |part| part.error.take());
@@ -99,7 +99,7 @@ impl AdminFanout {
         let [host] = &self.owners(caller, &request.topic, &request.broker_name).await?[..] else {
             return Err(rejected("an offset needs a broker name".to_owned()));
         };
-        self.call_newer_at::<calls::ResendMessage>(caller, host, request).await
+        self.call::<calls::ResendMessage>(caller, host, request).await
     }
 
     pub(super) async fn purge(
@@ -111,7 +111,7 @@ impl AdminFanout {
             return Err(rejected("the time of a purge must not be in the future".to_owned()));
         }
         let hosts = self.owners(caller, &request.topic, "").await?;
-        let parts = self.call_each_newer::<calls::PurgeMessages>(caller, hosts, request).await;
+        let parts = self.call_each::<calls::PurgeMessages>(caller, hosts, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
         let mut merged = PurgeMessagesResponse { error: parts.error(), ..Default::default() };
         for part in parts.succeeded {

@@ -31,7 +31,6 @@ mod lite;
 mod members;
 mod merge;
 mod messages;
-mod newer_calls;
 mod nodes;
 mod official;
 mod official_subscriptions;

@@ -28,7 +28,7 @@ pub(super) fn named(kind: LimitedKind, name: &str, actions: Actions) -> Permissi
     }
 }
 
-/// Those of the released RPCs that change the same parts.
+/// Those of the RPCs that change the same parts one by one.
 pub(super) fn alter_spec(request: &admin::AlterSpecRequest) -> Vec<Permission> {
     let topic = request.topic.iter().map(|spec| {
         let has_retention = spec.retention_ms.is_some() || spec.retention_bytes.is_some();

@@ -6,21 +6,20 @@ use futures::future::join_all;
 use proto::{
     BrokerName,
     admin::{
-        AddressProbe, BrokerStatsRequest, BuildInfo, DescribeReplicasRequest,
-        DescribeReplicasResponse, Error, ReplicaComparison, ReplicaInfo, admin_client::AdminClient,
+        AddressProbe, DescribeReplicasRequest, DescribeReplicasResponse, Error, ReplicaComparison,
+        ReplicaInfo, admin_client::AdminClient,
     },
     differences, hop,
     limits::GRPC_BYTES,
 };
 use tokio::time::timeout;
-use tonic::{Code, Request, Status, transport::Channel};
+use tonic::{Request, Status, transport::Channel};
 
 use super::{AdminFanout, fanout::chosen, unreached};
 use crate::{Caller, MemberView, auth::Access, forward::channels::Lane};
 
 /// A replica that takes longer is reported as unknown, so that it does not delay the others.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
-const EARLIER_RELEASE: &str = "releases before 0.1.3 do not report their settings";
 
 impl AdminFanout {
     pub(super) async fn compare_replicas(
@@ -121,28 +120,8 @@ async fn describe_node(
     if let Some(grant) = caller.access.as_ref().and_then(Access::grant) {
         hop::put_grant(request.metadata_mut(), &grant);
     }
-    let groups = match client.describe_replicas(request).await {
-        Err(status) if status.code() == Code::Unimplemented => {
-            return describe_earlier_release(client).await;
-        }
-        response => response?.into_inner().groups,
-    };
+    let groups = client.describe_replicas(request).await?.into_inner().groups;
     let own = groups.into_iter().find(|group| group.broker_name == name.as_str());
     own.and_then(|mut group| group.replicas.pop())
         .ok_or_else(|| Status::not_found("a node of another broker group responds"))
-}
-
-/// Calls as this node and not for the user, because any user may see a version.
-async fn describe_earlier_release(mut client: AdminClient<Channel>) -> Result<ReplicaInfo, Status> {
-    let stats = client.broker_stats(BrokerStatsRequest {}).await?.into_inner();
-    let version = stats.runtime.iter().find(|entry| entry.key == "brokerVersionDesc");
-    Ok(ReplicaInfo {
-        node_id: stats.node_id,
-        build: version.map(|entry| BuildInfo {
-            version: entry.value.trim_start_matches("RaftMQ ").to_owned(),
-            ..Default::default()
-        }),
-        problem: EARLIER_RELEASE.to_owned(),
-        ..Default::default()
-    })
 }

@@ -22,14 +22,14 @@ impl AdminFanout {
         }
         if !request.broker_name.is_empty() {
             return self
-                .call_newer::<calls::SkipRetries>(caller, request, |r| &r.broker_name)
+                .call_named::<calls::SkipRetries>(caller, request, |r| &r.broker_name)
                 .await;
         }
 
         // A client may send a retry to a broker group that does not have the message's own topic.
         let hosts = self.current_hosts(caller, &remoting::retry_topic(&group)).await?;
         let hosts = hosts.unwrap_or_default();
-        let parts = self.call_each_newer::<calls::SkipRetries>(caller, hosts, request).await;
+        let parts = self.call_each::<calls::SkipRetries>(caller, hosts, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
 
         Ok(SkipRetriesResponse {

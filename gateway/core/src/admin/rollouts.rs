@@ -12,7 +12,7 @@ impl AdminFanout {
         request: ReleaseRolloutRequest,
     ) -> Result<ReleaseRolloutResponse, Error> {
         let hosts = self.owners(caller, &request.topic, "").await?;
-        let parts = self.call_each_newer::<calls::ReleaseRollout>(caller, hosts, request).await;
+        let parts = self.call_each::<calls::ReleaseRollout>(caller, hosts, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
 
         Ok(ReleaseRolloutResponse {

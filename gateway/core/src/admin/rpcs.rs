@@ -285,7 +285,7 @@ declare! {
     }
     TrackRetries {
         permissions: |r| [Permission::topic(&r.topic, GET)],
-        route: leader_or_empty(|r| &r.broker_name),
+        route: leader(|r| &r.broker_name),
     }
     QueryTraces {
         permissions: |r| [Permission::topic(&r.topic, GET)],
@@ -366,7 +366,7 @@ declare! {
             group => [Permission::group(group, GET)],
         },
         lists_all: |r| r.group.is_empty(),
-        route: leader_or_empty(|r| &r.broker_name),
+        route: leader(|r| &r.broker_name),
     }
     ListStats {
         permissions: |r| {
@@ -385,7 +385,7 @@ declare! {
             _ => [Permission::cluster(GET)],
         },
         lists_all: |r| r.kind() == Kind::Runtime,
-        route: leader_or_empty(|r| &r.broker_name),
+        route: leader(|r| &r.broker_name),
     }
 }
 

@@ -17,7 +17,7 @@ impl AdminFanout {
             return Err(rejected("name a topic or a consumer group".to_owned()));
         }
         let groups = self.groups(caller).await?;
-        let parts = self.call_each_newer::<calls::ListSubscriptions>(caller, groups, request).await;
+        let parts = self.call_each::<calls::ListSubscriptions>(caller, groups, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
 
         Ok(ListSubscriptionsResponse {

@@ -23,7 +23,7 @@ impl AdminFanout {
 
         let groups = self.groups(caller).await?;
         let topic = request.topic.clone();
-        let responses = self.call_each_newer::<calls::QueryTraces>(caller, groups, request).await;
+        let responses = self.call_each::<calls::QueryTraces>(caller, groups, request).await;
 
         let mut parts = Vec::new();
         let mut failures = Vec::new();

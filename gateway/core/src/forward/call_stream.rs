@@ -1,7 +1,7 @@
 //! Multiplexes short calls to one leader over a stream. Those that are ready together travel in one
 //! frame, which costs far less than a gRPC call for each.
 //!
-//! No call waits for the stream: while it is not open, as with an older leader, they are unary.
+//! No call waits for the stream: while it is not open, they are unary.
 
 use std::{
     collections::BTreeMap,

@@ -36,7 +36,7 @@ pub struct QueueConfigCache(Mutex<HashMap<(Topic, BrokerName), (Instant, QueueCo
 
 impl QueueConfigCache {
     /// One entry for each broker group of the route, in order. `None` for a group that never
-    /// responded, or that runs an earlier release.
+    /// responded.
     pub async fn get_all(
         &self,
         forwarder: &Forwarder,

@@ -28,6 +28,6 @@ pub fn report_failure(message: &str, failure: Failure) -> u8 {
     }
     notify(message, &[]);
 
-    // Released versions exit with 1 on every error, and scripts may depend on that.
+    // Outside systemd, the manual promises scripts the status 1 for every error.
     if failure == Failure::Permanent && is_listening() { PERMANENT_STATUS } else { GENERAL_STATUS }
 }

@@ -1,8 +1,8 @@
 //! systemd's notification protocol: the end of a start, the result of a reload, the priority of each
 //! log line, and whether a restart can cure the error that ends the server.
 //!
-//! Each part is active only if systemd has set its variable. So a server that is started by hand, in
-//! a container or by a unit of an earlier release behaves as it always has.
+//! Each part is active only if systemd has set its variable. So a server that is started by hand or
+//! in a container uses none of them.
 //! `docs/decisions/0058-a-start-ends-with-readiness.md` has the reasons.
 
 mod exit;

@@ -8,8 +8,7 @@ use tracing::warn;
 
 use super::{is_listening, one_line};
 
-/// Holds the id of a process that was ready when it stopped. `deploy/upgrade` writes it for an
-/// earlier release.
+/// Holds the id of a process that was ready when it stopped.
 const READY_STOP_FILE: &str = "stopped-ready";
 /// Holds `ok`, or the error of the last reload. `deploy/reload` reads it.
 const RELOAD_FILE: &str = "reload";

@@ -11,7 +11,7 @@
 //! follows on the same connection.
 //!
 //! An acceptor refuses by sending zeros in place of its next message, so that the dialler can tell a
-//! refusal from a node that has died. Releases before 0.1.4 only close the connection.
+//! refusal from a node that has died.
 
 use std::{fmt, io, path::Path};
 

@@ -394,11 +394,10 @@ async fn deliveries_of_all_groups_are_one_list() {
 }
 
 #[tokio::test]
-async fn a_tier_call_needs_one_group_with_a_leader_that_has_it() {
+async fn a_tier_call_needs_one_known_group() {
     let (directory, _a, _b) = two_groups().await;
     let admin = fanout(directory);
-    for (name, reason) in [("", "several"), ("x", "is not one of"), ("broker-b", "earlier release")]
-    {
+    for (name, reason) in [("", "several"), ("x", "is not one of")] {
         let mut request = TierStatusRequest::default();
         request.broker_name.push_str(name);
         let response = admin.tier_status(Request::new(request)).await.expect("a response");

@@ -15,7 +15,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{admin, older_leader};
+use super::admin;
 use crate::call::{Call, Outcome, json};
 
 /// The version ordinal of RocketMQ 5.5.0, whose protocol this is. As there, gRPC clients are listed
@@ -100,9 +100,7 @@ pub(crate) async fn producer_connections(call: &mut Call) -> Outcome {
 
 pub(crate) async fn all_producers(call: &mut Call) -> Outcome {
     let found = describe_clients(call, &call.any_broker_group().await?, "").await?;
-    if !found.is_supported {
-        return Err(older_leader());
-    }
+
     let heartbeats = call.server.clients.heartbeats();
     let mut groups = BTreeMap::<String, BTreeMap<_, _>>::new();
     for info in found.clients {

@@ -130,8 +130,8 @@ impl SubscriptionGroupConfig {
 
         change.attributes = attribute_changes(&attributes).map_err(Rejection::invalid)?;
 
-        // These are named only if they change: the switch needs a further permission, and the others
-        // a higher feature level.
+        // These are named only if they change: the switch needs a further permission, and a part that
+        // is named gets a new version.
         let changed = |new: bool, old: bool| (new != old).then_some(new);
         change.enabled = changed(self.consume_enable != Some(false), before.enabled());
         change.broadcast_disabled =

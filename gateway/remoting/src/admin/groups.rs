@@ -95,9 +95,7 @@ pub(crate) async fn set_request_mode(call: &mut Call) -> Outcome {
     let mode = constant(&request.mode, &["PULL", "POP"]);
     let mode = mode.ok_or_else(|| Rejection::invalid("the mode must be PULL or POP"))?;
 
-    let name = group.as_str();
-    let mut change = GroupSpec::default();
-    name.clone_into(&mut change.group);
+    let mut change = GroupSpec { group: group.to_string(), ..GroupSpec::default() };
     change.request_modes.insert(topic.to_string(), mode.to_owned());
     let change = alter(change);
 
@@ -106,11 +104,6 @@ pub(crate) async fn set_request_mode(call: &mut Call) -> Outcome {
     call.server.leaders.find_topic(&call.caller, &topic).await?;
     admin!(call, admin.alter_spec, change);
 
-    let pops = mode == "POP";
-    // A leader of an earlier release drops the fields.
-    if remoting::is_pop_mode(options(call, name).await?.get(name), &topic, !pops) != pops {
-        return Err(Rejection::failed("the mode was not stored: it needs feature level 7"));
-    }
     Ok(success())
 }
 

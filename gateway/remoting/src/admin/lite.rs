@@ -139,8 +139,7 @@ pub(crate) async fn client(call: &mut Call) -> Outcome {
     let mut names = Vec::new();
     let total = listing
         .scan(call, |info| {
-            // A leader of an earlier release lists every lite topic.
-            if names.len() < most && info.subscribers.contains(&client) {
+            if names.len() < most {
                 names.push(format!("%LMQ%${parent}${}", info.name));
             }
             names.len() < most

@@ -93,7 +93,3 @@ fn data_version() -> serde_json::Value {
 fn message_queue(topic: &str, broker_name: String, queue_id: u32) -> MessageQueue {
     MessageQueue { broker_name, queue_id, topic: remoting::topic_name(topic).to_owned() }
 }
-
-fn older_leader() -> Rejection {
-    Rejection::failed("the leader's release does not report this; upgrade all replicas")
-}

@@ -12,7 +12,7 @@ use proto::{
 };
 use serde_json::{Value, json};
 
-use super::{admin, connections::VERSION, older_leader};
+use super::{admin, connections::VERSION};
 use crate::call::{Call, Outcome, json};
 
 type Table = BTreeMap<String, String>;
@@ -56,9 +56,6 @@ pub(crate) async fn runtime(call: &mut Call) -> Outcome {
     let mut table = Table::new();
     if call.server.leaders.own_group().is_none() {
         table.extend(traffic(call, Kind::Runtime, "", "").await?.runtime.into_iter().map(pair));
-        if table.is_empty() {
-            return Err(older_leader());
-        }
     } else {
         let own = admin!(call, admin.broker_stats, BrokerStatsRequest {});
         table.extend(own.runtime.into_iter().map(pair));
@@ -137,9 +134,7 @@ pub(crate) async fn rates(call: &mut Call) -> Outcome {
         _ => String::new(),
     };
     let found = traffic(call, kind, &topic, group).await?;
-    let (Some(minute), Some(hour), Some(day)) = (found.minute, found.hour, found.day) else {
-        return Err(older_leader());
-    };
+    let [minute, hour, day] = [found.minute, found.hour, found.day].map(Option::unwrap_or_default);
     if day.messages == 0 && !is_of_cluster {
         return Err(missing());
     }

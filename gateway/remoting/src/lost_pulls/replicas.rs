@@ -18,7 +18,7 @@ use tokio::{
     sync::watch,
     time::{interval, sleep, timeout},
 };
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Status, transport::Channel};
 use tracing::info;
 
 /// How long a replica holds a watch.
@@ -33,8 +33,7 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 enum State {
     Serving,
     Releasing,
-    /// It cannot be watched.
-    OlderRelease,
+
     Unreachable,
 }
 
@@ -104,7 +103,7 @@ impl Replicas {
     async fn watch(&self, broker: &BrokerName, address: String) {
         let mut may_hold_pulls = true;
         while self.addresses(broker).contains(&address) {
-            // A replica that is down, stops or runs an older release responds at once.
+            // A replica that is down or stops responds at once.
             let pause = sleep(WATCH_TIME);
             let call = async {
                 self.client(&address).await?.watch_replica(WatchReplicaRequest::default()).await
@@ -112,7 +111,6 @@ impl Replicas {
             let state = match timeout(WATCH_TIME + RESPONSE_TIMEOUT, call).await {
                 Ok(Ok(response)) if response.get_ref().is_releasing => State::Releasing,
                 Ok(Ok(_)) => State::Serving,
-                Ok(Err(status)) if status.code() == Code::Unimplemented => State::OlderRelease,
                 Ok(Err(_)) | Err(_) => State::Unreachable,
             };
 
@@ -131,7 +129,7 @@ impl Replicas {
     }
 
     /// Those of `queues` for which the consumer group may have an open pull at another replica. An
-    /// unreachable replica counts as having none, and one of an older release as having all.
+    /// unreachable replica counts as having none.
     pub(super) async fn with_open_pulls(
         &self,
         broker: &BrokerName,
@@ -152,7 +150,6 @@ impl Replicas {
             let call = async { self.client(address).await?.find_open_pulls(request.clone()).await };
             match timeout(RESPONSE_TIMEOUT, call).await {
                 Ok(Ok(response)) => from_wire(&response.get_ref().queues),
-                Ok(Err(status)) if status.code() == Code::Unimplemented => queues.to_vec(),
                 Ok(Err(_)) | Err(_) => Vec::new(),
             }
         });

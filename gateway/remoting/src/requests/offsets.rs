@@ -138,13 +138,9 @@ async fn store(call: &Call, key: &CursorKey, offset: u64, is_consumer: bool) -> 
 
     let commit = |rewind| commit_at_leader(call, key, offset, rewind, reader);
     let mut stored = commit(Rewind::Never).await?;
-    // A tool may replace a reset, and a consumer must follow it. A leader of an older release
-    // reports no offset.
-    let needs_rewind = if stored.moved {
-        is_awaited && !is_consumer
-    } else {
-        stored.offset.is_none_or(|stored| stored > offset)
-    };
+    // A tool may replace a reset, and a consumer must follow it.
+    let needs_rewind =
+        if stored.moved { is_awaited && !is_consumer } else { stored.offset() > offset };
     if needs_rewind {
         if is_awaited && call.connection.phase() == Phase::Closed {
             // The client has given up, and may have committed more over another connection.

@@ -197,7 +197,7 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
             let writable = config.write_queues;
             return Share { group, readable, writable, perm: perm(config.allowed()), options };
         }
-        // The leader is down or behind, or runs a release that has only this request.
+        // The leader is down or behind.
         let describe = Operation::Describe(topic.to_string());
         let readable = match config {
             Some(last) => last.read_queues,

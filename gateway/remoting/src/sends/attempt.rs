@@ -115,7 +115,6 @@ async fn call_leader(
         let group =
             |_| groups.next().and_then(|name| name.parse().ok()).unwrap_or(target.group.clone());
         StoredPart {
-            // An older leader names no queues.
             queue_id: queues.next().map_or(target.queue.0, |queue| queue.id),
             groups: result.tickets.iter().map(group).collect(),
             result,

@@ -1,6 +1,5 @@
 //! Repeats a batch that its round did not finish, in a call of its own. That call may wait: for a
-//! leader, for the creation of its topic, or for a change of its placement. A leader of an older
-//! release gets all batches this way.
+//! leader, for the creation of its topic, or for a change of its placement.
 
 use std::time::Instant;
 

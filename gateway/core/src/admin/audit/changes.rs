@@ -69,7 +69,7 @@ impl From<Change> for Vec<Change> {
     }
 }
 
-/// Each part has the action of the released RPC that changes it, on which alerts may depend.
+/// Each part has the action of the RPC that changes it alone, on which alerts may depend.
 pub(in crate::admin) fn topic_changes(spec: &admin::TopicSpec) -> Vec<Change> {
     let name = &spec.topic;
     let mut changes = Vec::new();

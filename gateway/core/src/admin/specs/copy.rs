@@ -45,8 +45,7 @@ impl AdminFanout {
                     group.parts_newer_than(catalog.groups.get(name).unwrap_or(&defaults));
                 parts.is_copy = is_copy;
                 if !parts.is_empty() {
-                    let level = catalog.feature_level;
-                    writes.push(Write { broker: broker.clone(), level, is_new: false, parts });
+                    writes.push(Write { broker: broker.clone(), is_new: false, parts });
                 }
             }
             let writes: Vec<_> =

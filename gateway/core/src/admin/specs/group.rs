@@ -54,7 +54,7 @@ impl AdminFanout {
 
         let writes = catalogs.into_iter().map(|(broker, catalog)| Write {
             broker,
-            level: catalog.feature_level,
+
             is_new: false,
             parts: new.parts_newer_than(catalog.groups.get(name).unwrap_or(&defaults)),
         });

@@ -3,15 +3,11 @@
 use proto::{
     BrokerName,
     admin::{Deduplication, Error, KeyPlacement, Placement, TopicKeys, TopicSpec},
-    placement::{
-        DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, EXACT_KEYS_LEVEL, LEVEL, MAX_QUEUES,
-        writable,
-    },
+    placement::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, MAX_QUEUES, writable},
     spec::StoredTopic,
     v2::MessageType,
 };
 
-use super::layout::{Layout, too_old};
 use crate::admin::fanout::rejected;
 
 /// A topic before and after a change of its route.
@@ -47,39 +43,28 @@ impl RouteChange<'_> {
     }
 
     /// `None` for a topic that needs no keys, or that is too large for them.
-    pub(super) fn keys(&self, layout: &Layout) -> Result<Option<TopicKeys>, Error> {
+    pub(super) fn keys(&self) -> Result<Option<TopicKeys>, Error> {
         let deduplication = self.deduplication()?;
-        if deduplication.as_ref().is_some_and(|settings| settings.refuses_conflicts.is_some())
-            && let Some(older) = layout.host_below(EXACT_KEYS_LEVEL)
-        {
-            return Err(too_old("dedup_refuse_conflicts needs", EXACT_KEYS_LEVEL, older));
-        }
-
-        let older = layout.host_below(LEVEL);
         let need = match (&deduplication, self.moves_to) {
             (Some(_), _) => Some("deduplication"),
             (None, Some(_)) => Some("moving a whole topic"),
             (None, None) => None,
         };
         let placement = self.placement().filter(|_| !self.accepts(MessageType::Lite));
-        match (need, &placement, older) {
-            (Some(what), ..) if self.accepts(MessageType::Lite) => {
+        match (need, &placement) {
+            (Some(what), _) if self.accepts(MessageType::Lite) => {
                 Err(rejected(format!("{what} is not available for a topic of lite topics")))
             }
-            (Some(what), None, _) => {
+            (Some(what), None) => {
                 Err(rejected(format!("{what} needs at most {MAX_QUEUES} writable queues in all")))
             }
-            (Some(what), _, Some(older)) => Err(too_old(&format!("{what} needs"), LEVEL, older)),
-            (None, Some(_), Some(older)) if self.old.keys().is_some() => {
-                Err(too_old("the placement of this topic needs", LEVEL, older))
-            }
-            (None, None, _) | (None, _, Some(_)) => Ok(None),
-            (_, Some(_), None) => Ok(Some(TopicKeys { placement, deduplication })),
+            (None, None) => Ok(None),
+            (_, Some(_)) => Ok(Some(TopicKeys { placement, deduplication })),
         }
     }
 
     /// Whether the topic should have keys after the change.
-    pub(super) fn wants_keys(&self) -> bool {
+    fn wants_keys(&self) -> bool {
         self.old.keys().is_some()
             || !self.named.dedup_key().is_empty()
             || self.moves_to.is_some()
@@ -119,7 +104,7 @@ impl RouteChange<'_> {
             return Ok(None);
         }
 
-        // It stays absent until it is first turned on, because feature level 9 cannot store it.
+        // It stays absent until it is first turned on, because its presence selects the stored command.
         if named.dedup_refuse_conflicts() || settings.refuses_conflicts.is_some() {
             settings.refuses_conflicts =
                 named.dedup_refuse_conflicts.or(settings.refuses_conflicts);

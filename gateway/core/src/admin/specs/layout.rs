@@ -1,13 +1,11 @@
 //! A topic's settings on its broker groups, before and during a change. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{
     BrokerName, Topic,
-    admin::{Error, Placement, TopicConfig, TopicHost, TopicOptions, error::Fate},
-    queues,
+    admin::{Placement, TopicConfig, TopicHost, TopicOptions},
     spec::{Catalog, StoredTopic},
-    trace,
     v2::{MessageType, Permission},
 };
 
@@ -20,22 +18,13 @@ use crate::{
 pub(super) struct Layout {
     /// The newest parts of all hosts, before the change.
     pub(super) stored: StoredTopic,
-    /// Of the broker groups that take part.
-    pub(super) levels: BTreeMap<BrokerName, u32>,
-    /// The counts before the change, and after it.
-    before: Hosts,
+    /// The broker groups that take part, in name order.
+    pub(super) groups: BTreeSet<BrokerName>,
+    /// The counts after the change.
     pub(super) hosts: Hosts,
     pub(super) accepts: Vec<i32>,
     /// Changes of the options, by host.
     options: BTreeMap<BrokerName, TopicOptions>,
-}
-
-/// `what` ends with a form of "need".
-pub(super) fn too_old(what: &str, level: u32, name: &BrokerName) -> Error {
-    let message = format!(
-        "nothing was changed anywhere: {what} feature level {level}; upgrade all replicas of {name}"
-    );
-    Error { fate: Fate::NotDone.into(), message, ..Default::default() }
 }
 
 impl Layout {
@@ -47,10 +36,10 @@ impl Layout {
         catalogs: Vec<(BrokerName, Catalog)>,
     ) -> Self {
         let mut stored = StoredTopic::default();
-        let mut levels = BTreeMap::new();
+        let mut groups = BTreeSet::new();
         for (name, catalog) in catalogs {
             catalog.topics.get(topic.as_str()).into_iter().for_each(|entry| stored.merge(entry));
-            levels.insert(name, catalog.feature_level);
+            groups.insert(name);
         }
         let accepts = route.map_or(&[MessageType::Normal][..], |route| &route.accepts);
         let accepts: Vec<_> = accepts.iter().map(|kind| i32::from(*kind)).collect();
@@ -68,12 +57,12 @@ impl Layout {
                 .info
                 .placement
                 .push(Placement { broker_name: name.to_string(), queues: *queues });
-            if levels.contains_key(name) {
+            if groups.contains(name) {
                 let counts = stored.queues.get(name.as_str()).map(Counts::of);
                 hosts.0.insert(name.clone(), counts.unwrap_or(Counts::plain(*queues, permission)));
             }
         }
-        Self { stored, levels, before: hosts.clone(), hosts, accepts, options: BTreeMap::new() }
+        Self { stored, groups, hosts, accepts, options: BTreeMap::new() }
     }
 
     /// Applies the settings of `host` to these broker groups, and adds those that are new.
@@ -118,37 +107,6 @@ impl Layout {
         }
     }
 
-    /// Fails if the feature level of a host is too low for its edited settings.
-    pub(super) fn check_levels(&self) -> Result<(), Error> {
-        for (name, counts) in &self.hosts.0 {
-            let changes = self.options.get(name).cloned().unwrap_or_default();
-            let level = self.levels[name];
-            if level < TopicOptions::LOCAL_TIME_LEVEL && changes.local_time_ms() > 0 {
-                let what = "a topic's own local time needs";
-                return Err(too_old(what, TopicOptions::LOCAL_TIME_LEVEL, name));
-            }
-            if level < trace::LEVEL && changes.trace() {
-                return Err(too_old("tracing needs", trace::LEVEL, name));
-            }
-            // Below that level a host stores only the route, and erases the queues beyond it.
-            let had = self.before.0.get(name).map_or(0, |before| before.read);
-            let is_plain = TopicOptions::default().changed(changes) == TopicOptions::default()
-                && *counts == Counts::plain(counts.write, self.hosts.permission())
-                && counts.read >= had;
-            if level < queues::LEVEL && !is_plain {
-                let what = "fewer queues, a separate read count, a permission for one broker, and \
-                            ordered or static topics need";
-                return Err(too_old(what, queues::LEVEL, name));
-            }
-        }
-        Ok(())
-    }
-
-    /// A host whose feature level is below `level`.
-    pub(super) fn host_below(&self, level: u32) -> Option<&BrokerName> {
-        self.hosts.0.keys().find(|name| self.levels[*name] < level)
-    }
-
     /// The topic with the edited route.
     pub(super) fn routed(&self, version: u64) -> StoredTopic {
         let mut topic = self.stored.clone();
@@ -174,6 +132,6 @@ impl Layout {
         if let Some(route) = &mut parts.route {
             route.options = self.options.get(broker).cloned();
         }
-        Write { broker: broker.clone(), level: self.levels[broker], is_new: false, parts }
+        Write { broker: broker.clone(), is_new: false, parts }
     }
 }

@@ -3,7 +3,7 @@
 //! A change reads the stored parts from the leaders, computes the result, and gives the parts that
 //! it names one new version. If several broker groups take part, each leader first checks its parts.
 //! Then each stores them with one command. A broker group that fails in between takes the parts from
-//! the others later. One that is still at an older feature level gets a released call for each part.
+//! the others later.
 
 mod copy;
 mod group;
@@ -13,7 +13,7 @@ mod layout;
 mod leftovers;
 mod order;
 mod read;
-mod released;
+mod single_parts;
 mod topic;
 mod trace_topic;
 mod write;

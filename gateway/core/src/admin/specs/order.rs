@@ -9,17 +9,14 @@ use proto::{
         Error, ListQueueConfigsRequest, TopicHost, TopicKeys, TopicOptions, TopicSpec, error::Fate,
     },
     clock::wall_now,
-    placement::{LEVEL, MAX_QUEUES},
+    placement::MAX_QUEUES,
     queues::{STALE_ROUTE, can_write, is_internal},
     spec::StoredTopic,
     users::Permission,
     v2::{self, MessageType},
 };
 
-use super::{
-    keys::{RouteChange, writable_queues},
-    layout::Layout,
-};
+use super::keys::{RouteChange, writable_queues};
 use crate::{
     Caller,
     admin::{AdminFanout, fanout::rejected, merge::Responses},
@@ -96,7 +93,6 @@ impl AdminFanout {
         &self,
         caller: &Caller,
         change: RouteChange<'_>,
-        layout: &Layout,
     ) -> Result<String, Error> {
         let topic = change.new.name();
         let moves_keys = change.moves_keys() && change.moves_to.is_none();
@@ -119,7 +115,7 @@ impl AdminFanout {
         }
 
         warnings.extend(undone_move(change));
-        if let Some(reason) = without_handover(change, layout) {
+        if let Some(reason) = without_handover(change) {
             warnings.push(format!(
                 "this change can reorder the messages of {topic}, because {reason}. To keep their order, {STOP_PRODUCERS}"
             ));
@@ -229,15 +225,12 @@ fn spreads_sends(topic: &StoredTopic) -> bool {
 }
 
 /// Why the message groups of gRPC producers are not handed over.
-fn without_handover(change: RouteChange<'_>, layout: &Layout) -> Option<String> {
+fn without_handover(change: RouteChange<'_>) -> Option<String> {
     if change.accepts(MessageType::Lite) {
         return Some("lite topics are not handed over".to_owned());
     }
     if !change.accepts(MessageType::Fifo) {
         return None;
-    }
-    if let Some(older) = layout.host_below(LEVEL) {
-        return Some(format!("{older} is below feature level {LEVEL}"));
     }
     let version = change
         .new

@@ -5,25 +5,15 @@ use std::time::{Duration, Instant};
 use futures::future::{BoxFuture, join_all};
 use proto::{
     BrokerName, Topic,
-    admin::{
-        Error, LimitedKind, ListAttributesRequest, ListGroupOptionsRequest, ListGroupsRequest,
-        ListQueueConfigsRequest, ListQuotasRequest, ListSpecsRequest, ListSpecsResponse,
-        ListTopicsRequest, Placement, Quota, SpecListing,
-    },
+    admin::{Error, LimitedKind, ListSpecsRequest, ListSpecsResponse, Placement, Quota},
     queues::is_internal,
-    spec::{CATCH_UP_LEVEL, Catalog, StoredGroup, StoredTopic},
+    spec::{Catalog, StoredGroup, StoredTopic},
 };
 
 use crate::{
     Caller,
-    admin::{AdminFanout, calls, fanout::rejected, merge::Responses, newer_calls::IfKnown},
-    forward::operation::{group_options::ListGroupOptions, queues::QueueConfigs},
+    admin::{AdminFanout, calls, fanout::rejected, merge::Responses},
 };
-
-/// The value of a response whose error field is empty.
-fn unless<T>(error: Option<Error>, value: T) -> Result<T, Error> {
-    error.map_or(Ok(value), Err)
-}
 
 impl AdminFanout {
     /// The newest parts of all broker groups. With an error, those of the ones that responded.
@@ -56,7 +46,7 @@ impl AdminFanout {
         Ok(response)
     }
 
-    /// The quotas of each broker group. From feature level 10 on, the lifted ones are among them.
+    /// The quotas of each broker group, with the lifted ones.
     pub(in crate::admin) async fn stored_quotas(
         &self,
         caller: &Caller,
@@ -68,7 +58,7 @@ impl AdminFanout {
     }
 
     /// The quota of this name in one broker group, if it sets a limit. No request can name a client,
-    /// so for a client the leader lists all quotas. Leaders of older releases always do.
+    /// so for a client the leader lists all quotas.
     pub(in crate::admin) async fn stored_quota(
         &self,
         caller: &Caller,
@@ -95,13 +85,7 @@ impl AdminFanout {
         mut request: ListSpecsRequest,
     ) -> Result<Vec<Quota>, Error> {
         request.with_quotas = true;
-        let catalog = self.catalog(caller, group, &request).await?;
-        if catalog.feature_level >= CATCH_UP_LEVEL {
-            return Ok(catalog.quotas);
-        }
-
-        let listed = self.call::<calls::ListQuotas>(caller, group, ListQuotasRequest {}).await?;
-        unless(listed.error, listed.quotas)
+        Ok(self.catalog(caller, group, &request).await?.quotas)
     }
 
     pub(super) async fn catalogs(

@@ -1,7 +1,5 @@
 //! Creates or changes a topic on its broker groups.
 
-use std::time::Duration;
-
 use proto::{
     BrokerName, Topic,
     admin::{
@@ -9,7 +7,7 @@ use proto::{
         TopicSpec,
     },
     lite::TopicAttributes,
-    placement, queues,
+    queues,
     spec::{StoredTopic, changed_attributes, differences, topic_settings, validate_topic},
 };
 
@@ -30,9 +28,6 @@ use crate::{
     },
     status::Refusal,
 };
-
-/// A new broker group reaches its feature level within a second of its first election.
-const LEVEL_TIMEOUT: Duration = Duration::from_millis(1200);
 
 impl AdminFanout {
     /// A change of the route needs all hosts. The retention and the attributes are stored by those
@@ -91,7 +86,7 @@ impl AdminFanout {
             || !change.accepts.is_empty()
             || change.names_deduplication();
         let layout = if changes_route {
-            self.edited_layout(caller, &topic, &change, moves_to, &versions).await?
+            self.edited_layout(caller, &topic, &change, &versions).await?
         } else {
             self.layout(caller, &topic, before, &versions.holders()).await?
         };
@@ -103,10 +98,10 @@ impl AdminFanout {
         if changes_route {
             new = routed_with_keys(&layout, &change, moves_to, version)?;
             let route_change = RouteChange { old, new: &new, named: &change, moves_to };
-            order_warning = self.order_warning(caller, route_change, &layout).await?;
+            order_warning = self.order_warning(caller, route_change).await?;
         }
         let named = change_other_parts(&mut new, &change, version)?;
-        let names: Vec<_> = layout.levels.keys().cloned().collect();
+        let names: Vec<_> = layout.groups.iter().cloned().collect();
         let added = versions.new_among(&names);
         let write = |broker| {
             let mut write = layout.write(&new, broker);
@@ -156,7 +151,6 @@ impl AdminFanout {
         caller: &Caller,
         topic: &Topic,
         change: &TopicSpec,
-        moves_to: Option<&BrokerName>,
         versions: &TopicVersions,
     ) -> Result<Layout, Error> {
         let groups = versions.groups();
@@ -194,15 +188,7 @@ impl AdminFanout {
         if layout.hosts.0.values().all(|counts| counts.write == 0) {
             return Err(rejected(format!("{topic} would have no writable broker")));
         }
-        let routed = layout.routed(0);
-        let route_change =
-            RouteChange { old: &layout.stored, new: &routed, named: change, moves_to };
-        let lacks_keys = route_change.wants_keys() && layout.host_below(placement::LEVEL).is_some();
-        if lacks_keys || layout.check_levels().is_err() {
-            tokio::time::sleep(LEVEL_TIMEOUT).await;
-            layout.levels = self.layout(caller, topic, before, &names).await?.levels;
-        }
-        layout.check_levels().map(|()| layout)
+        Ok(layout)
     }
 
     /// The topic's current layout, read from these broker groups.
@@ -247,7 +233,7 @@ fn routed_with_keys(
 ) -> Result<StoredTopic, Error> {
     let mut new = layout.routed(version);
     let change = RouteChange { old: &layout.stored, new: &new, named, moves_to };
-    let keys = change.keys(layout)?;
+    let keys = change.keys()?;
     new.queues.values_mut().for_each(|host| host.keys.clone_from(&keys));
     Ok(new)
 }

@@ -3,12 +3,7 @@
 use futures::future::join_all;
 use proto::{
     BrokerName,
-    admin::{
-        AlterSpecRequest, ChangeRequest, Error, PutAttributesRequest, PutGroupOptionsRequest,
-        PutGroupRequest, SpecParts, UpdateTopicRequest, change_request::Change, error::Fate,
-    },
-    queues,
-    spec::LEVEL,
+    admin::{AlterSpecRequest, Error, SpecParts, error::Fate},
 };
 
 use crate::{
@@ -29,7 +24,7 @@ pub(super) struct Mode {
 /// The parts for one broker group.
 pub(super) struct Write {
     pub(super) broker: BrokerName,
-    pub(super) level: u32,
+
     /// It does not have the topic yet.
     pub(super) is_new: bool,
     pub(super) parts: SpecParts,
@@ -72,7 +67,7 @@ impl AdminFanout {
     }
 
     async fn check_all(&self, caller: &Caller, writes: &[Write], mode: Mode) -> Result<(), Error> {
-        let checks = writes.iter().filter(|write| write.level >= LEVEL).map(|write| async move {
+        let checks = writes.iter().map(|write| async move {
             let mut request = request(write, mode.create_only);
             request.dry_run = true;
             let response = self.call::<calls::AlterSpec>(caller, &write.broker, request);
@@ -93,65 +88,9 @@ impl AdminFanout {
         write: &Write,
         create_only: bool,
     ) -> Result<(), Error> {
-        if write.level < LEVEL {
-            return Box::pin(self.write_each_part(caller, write, create_only)).await;
-        }
         let request = request(write, create_only);
         let response = self.call::<calls::AlterSpec>(caller, &write.broker, request).await?;
         response.error.map_or(Ok(()), Err)
-    }
-
-    /// Stops at the first failure, so the parts that need the highest feature level come first.
-    async fn write_each_part(
-        &self,
-        caller: &Caller,
-        write: &Write,
-        create_only: bool,
-    ) -> Result<(), Error> {
-        macro_rules! put {
-            ($rpc:ident, $request:expr) => {
-                let response = self.call::<calls::$rpc>(caller, &write.broker, $request);
-                response.await?.error.map_or(Ok(()), Err)?;
-            };
-        }
-        let SpecParts { route, retention, config, switch, options, attributes, .. } =
-            write.parts.clone();
-        if let Some(route) = route {
-            self.write_route(caller, write, route, create_only).await?;
-        }
-        if options.is_some() {
-            let request = PutGroupOptionsRequest { options };
-            put!(PutGroupOptions, request);
-        }
-        if attributes.is_some() {
-            put!(PutAttributes, PutAttributesRequest { attributes });
-        }
-        if config.is_some() {
-            put!(PutGroup, PutGroupRequest { config });
-        }
-        let change = retention.map(Change::PutRetention).or(switch.map(Change::SwitchGroup));
-        if change.is_some() {
-            put!(Change, ChangeRequest { change });
-        }
-        Ok(())
-    }
-
-    async fn write_route(
-        &self,
-        caller: &Caller,
-        write: &Write,
-        mut update: UpdateTopicRequest,
-        create_only: bool,
-    ) -> Result<(), Error> {
-        let broker = &write.broker;
-        let route = update.route.get_or_insert_default();
-        route.create_only = create_only;
-        let error = if write.level < queues::LEVEL {
-            self.call::<calls::PutTopic>(caller, broker, route.clone()).await?.error
-        } else {
-            self.call::<calls::UpdateTopic>(caller, broker, update).await?.error
-        };
-        error.map_or(Ok(()), Err)
     }
 }
 

@@ -61,7 +61,7 @@ pub(super) fn edited(
     Ok(Some(after))
 }
 
-/// Earlier releases stored RocketMQ's name of the trace topic untranslated.
+/// A stored record may have RocketMQ's name of the trace topic untranslated.
 fn respelled(mut account: Account) -> Account {
     for policy in &mut account.policies {
         if let Ok(pattern) = policy.resource.parse::<Pattern>() {

@@ -13,7 +13,7 @@ use proto::{
     hop_rpc::{ReaderRequest, Round, RoundResult, classic_calls_client::ClassicCallsClient},
     limits::GRPC_BYTES,
 };
-use tonic::{Code, Extensions, Status, transport::Channel};
+use tonic::{Status, transport::Channel};
 
 use super::Operation;
 use crate::{
@@ -72,19 +72,8 @@ impl<const BULK: bool> Operation for Classic<BULK> {
         request: tonic::Request<ReaderRequest>,
     ) -> Result<Response, Status> {
         if request.get_ref().reader.is_some() {
-            let metadata = request.metadata().clone();
-            let copy = tonic::Request::from_parts(
-                metadata,
-                Extensions::default(),
-                request.get_ref().clone(),
-            );
-            let mut client =
-                ClassicCallsClient::new(channel.clone()).max_decoding_message_size(GRPC_BYTES);
-            match client.call_as_reader(copy).await {
-                // A leader of an earlier release knows no readers.
-                Err(status) if status.code() == Code::Unimplemented => {}
-                response => return Ok(response?.into_inner()),
-            }
+            let mut client = ClassicCallsClient::new(channel).max_decoding_message_size(GRPC_BYTES);
+            return Ok(client.call_as_reader(request).await?.into_inner());
         }
 
         let request = request.map(|message| message.request.unwrap_or_default());

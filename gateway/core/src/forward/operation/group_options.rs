@@ -4,7 +4,7 @@ use proto::{
     admin::{ListGroupOptionsRequest, ListGroupOptionsResponse, admin_client::AdminClient},
     limits::GRPC_BYTES,
 };
-use tonic::{Code, Request, Status, transport::Channel};
+use tonic::{Request, Status, transport::Channel};
 
 use super::Operation;
 use crate::{
@@ -12,7 +12,6 @@ use crate::{
     forward::{channels::Lane, retry::Failure},
 };
 
-/// A leader of an earlier release, which lacks the RPC, reports none.
 #[derive(Debug)]
 pub struct ListGroupOptions;
 
@@ -34,9 +33,6 @@ impl Operation for ListGroupOptions {
         request: Request<Self::Request>,
     ) -> Result<Self::Response, Status> {
         let mut client = AdminClient::new(channel).max_decoding_message_size(GRPC_BYTES);
-        match client.list_group_options(request).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(Self::Response::default()),
-            response => Ok(response?.into_inner()),
-        }
+        Ok(client.list_group_options(request).await?.into_inner())
     }
 }

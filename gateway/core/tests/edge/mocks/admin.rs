@@ -8,19 +8,20 @@ use gateway_core::{
 use parking_lot::Mutex;
 use proto::{
     admin::{
-        ChangeRequest, ChangeResponse, ClusterStatusRequest, ClusterStatusResponse,
-        DescribeTopicRequest, DescribeTopicResponse, Error, GroupConfig, GroupProgressRequest,
-        GroupProgressResponse, GroupStatus, InFlight, ListConnectionsRequest,
+        AlterSpecRequest, AlterSpecResponse, ChangeRequest, ChangeResponse, ClusterStatusRequest,
+        ClusterStatusResponse, DescribeTopicRequest, DescribeTopicResponse, Error, GroupConfig,
+        GroupProgressRequest, GroupProgressResponse, GroupStatus, InFlight, ListConnectionsRequest,
         ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
-        ListInFlightResponse, ListQuotasRequest, ListQuotasResponse, ListTimersRequest,
-        ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
-        ListTransactionsResponse, PurgeMessagesRequest, PurgeMessagesResponse, PutGroupRequest,
-        PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
+        ListInFlightResponse, ListQuotasRequest, ListQuotasResponse, ListSpecsRequest,
+        ListSpecsResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
+        ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
+        PurgeMessagesRequest, PurgeMessagesResponse, PutTopicRequest, QueryMessagesRequest,
         QueryMessagesResponse, QueueInfo, Quota, RedriveDeadLettersRequest,
         RedriveDeadLettersResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
         ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
-        ResolveTransactionResponse, TimerStretch, TrackMessageRequest, TrackMessageResponse,
-        Transaction, admin_server::Admin, change_request::Change, error::Fate,
+        ResolveTransactionResponse, SpecListing, TimerStretch, TrackMessageRequest,
+        TrackMessageResponse, Transaction, admin_server::Admin, change_request::Change,
+        error::Fate,
     },
     mock::RpcResult,
     session::sessions_server::SessionsServer,
@@ -56,6 +57,12 @@ impl FakeAdmin {
         self.recorded.lock()
     }
 
+    fn groups(&self) -> Vec<GroupConfig> {
+        let shared = GroupConfig { group: "billing".into(), ..Default::default() };
+        let own = GroupConfig { group: format!("of-{}", self.name), ..Default::default() };
+        [vec![shared, own], self.recorded().groups.clone()].concat()
+    }
+
     /// The first call for the name `unsure` has an unknown outcome.
     fn counting_call<T: Default>(&self, name: &str) -> RpcResult<T> {
         let mut recorded = self.recorded();
@@ -67,13 +74,33 @@ impl FakeAdmin {
     }
 }
 
+fn quotas() -> Vec<Quota> {
+    vec![Quota { name: "orders".into(), ..Default::default() }]
+}
+
 #[tonic::async_trait]
 impl proto::mock::PartialAdmin for FakeAdmin {
-    async fn put_topic(&self, request: Request<PutTopicRequest>) -> RpcResult<PutTopicResponse> {
+    /// Records the route, the settings and the switch among the parts.
+    async fn alter_spec(&self, request: Request<AlterSpecRequest>) -> RpcResult<AlterSpecResponse> {
         let request = request.into_inner();
-        self.recorded().puts.push(request.clone());
-        let PutTopicRequest { version, placement, .. } = request;
-        Ok(Response::new(PutTopicResponse { error: None, version, placement }))
+        if !request.dry_run {
+            let parts = request.parts.expect("an access point sends parts");
+            let mut recorded = self.recorded();
+            recorded.puts.extend(parts.route.and_then(|update| update.route));
+            recorded.group_puts.extend(parts.config);
+            recorded.changes.extend(parts.switch.map(Change::SwitchGroup));
+        }
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn list_specs(&self, request: Request<ListSpecsRequest>) -> RpcResult<ListSpecsResponse> {
+        let request = request.into_inner();
+        let mut groups = self.groups();
+        groups.retain(|config| request.all_groups || config.group == request.group);
+        let quotas = if request.with_quotas { quotas() } else { Vec::new() };
+
+        let listing = Some(SpecListing { groups, quotas, ..Default::default() });
+        Ok(Response::new(ListSpecsResponse { listing, ..Default::default() }))
     }
 
     async fn list_topics(&self, _: Request<ListTopicsRequest>) -> RpcResult<ListTopicsResponse> {
@@ -142,11 +169,6 @@ impl proto::mock::PartialAdmin for FakeAdmin {
         Ok(Response::new(Default::default()))
     }
 
-    async fn put_group(&self, request: Request<PutGroupRequest>) -> RpcResult<PutGroupResponse> {
-        self.recorded().group_puts.extend(request.into_inner().config);
-        Ok(Response::new(Default::default()))
-    }
-
     /// Only broker-b knows the topic and the consumer group, and only broker-a can set a quota.
     async fn change(&self, request: Request<ChangeRequest>) -> RpcResult<ChangeResponse> {
         let change = request.into_inner().change.expect("it is checked before");
@@ -173,16 +195,11 @@ impl proto::mock::PartialAdmin for FakeAdmin {
     }
 
     async fn list_quotas(&self, _: Request<ListQuotasRequest>) -> RpcResult<ListQuotasResponse> {
-        let shared = Quota { name: "orders".into(), ..Default::default() };
-        Ok(Response::new(ListQuotasResponse { error: None, quotas: vec![shared] }))
+        Ok(Response::new(ListQuotasResponse { error: None, quotas: quotas() }))
     }
 
     async fn list_groups(&self, _: Request<ListGroupsRequest>) -> RpcResult<ListGroupsResponse> {
-        let shared = GroupConfig { group: "billing".into(), ..Default::default() };
-        let own = GroupConfig { group: format!("of-{}", self.name), ..Default::default() };
-        let mut groups = vec![shared, own];
-        groups.extend(self.recorded().groups.clone());
-        Ok(Response::new(ListGroupsResponse { error: None, groups }))
+        Ok(Response::new(ListGroupsResponse { error: None, groups: self.groups() }))
     }
 
     async fn group_progress(

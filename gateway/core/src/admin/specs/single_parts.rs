@@ -1,4 +1,4 @@
-//! The released RPCs that change one part of a specification, as changes of the whole.
+//! The RPCs that change one part of a specification, as changes of the whole.
 
 use proto::{
     admin::{
