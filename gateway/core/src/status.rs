@@ -13,9 +13,12 @@ use std::time::Duration;
 use proto::{
     BrokerName, InvalidFilter, InvalidName, InvalidRecallHandle, InvalidTransactionId, NameKind,
     Topic,
-    admin::{self, error::Fate},
-    hop, v2,
-    v2::Code,
+    admin::{
+        self,
+        error::{Cause, Fate},
+    },
+    hop,
+    v2::{self, Code},
 };
 use tonic::Status;
 
@@ -145,11 +148,9 @@ impl Refusal {
 
     /// The error for an admin response.
     pub fn to_admin(&self) -> admin::Error {
-        admin::Error {
-            fate: self.outcome().into(),
-            message: self.to_string(),
-            ..Default::default()
-        }
+        let is_missing = matches!(self, Self::TopicNotFound(_));
+        let cause = if is_missing { Cause::TopicNotFound } else { Cause::Unspecified };
+        admin::Error { fate: self.outcome().into(), message: self.to_string(), cause: cause.into() }
     }
 
     /// The status for a Telemetry stream, which has no payload for it.

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use proto::{
     BrokerName,
     admin::{
-        Connection, Error, GroupConfig, QueueInfo, QueueProgress, Quota, TopicInfo, error::Fate,
+        Connection, Error, GroupConfig, QueueInfo, QueueProgress, Quota, TopicInfo,
+        error::{Cause, Fate},
     },
     queues::is_internal,
 };
@@ -67,7 +68,11 @@ fn all(failed: &[(BrokerName, Error)]) -> Option<Error> {
         order.into_iter().find(|fate| failed.iter().any(|(_, e)| e.fate == i32::from(*fate)))?;
     let texts: Vec<_> =
         failed.iter().map(|(name, error)| format!("{name}: {}", error.message)).collect();
-    Some(Error { fate: fate.into(), message: texts.join("; "), ..Default::default() })
+
+    // The cause explains that outcome, so it comes from a failure that has it.
+    let mut causes = failed.iter().filter(|(_, e)| e.fate() == fate).map(|(_, e)| e.cause());
+    let cause = causes.find(|cause| *cause != Cause::Unspecified).unwrap_or_default();
+    Some(Error { fate: fate.into(), message: texts.join("; "), cause: cause.into() })
 }
 
 /// The highest version of each topic and of its retention, sorted by name. The queue count is that
@@ -204,6 +209,16 @@ mod tests {
         let error = mixed.error().expect("three are bad");
         assert_eq!(error.fate(), Fate::Unknown);
         assert_eq!(error.message, "a: Rejected; c: Unknown; d: NotDone");
+    }
+
+    #[test]
+    fn the_cause_is_that_of_the_worst_fate() {
+        let missing = Error { cause: Cause::TopicNotFound.into(), ..error(Fate::Rejected) };
+        let beside = |other| {
+            all(&[(name("a"), error(other)), (name("b"), missing.clone())]).expect("bad").cause()
+        };
+        assert_eq!(beside(Fate::Rejected), Cause::TopicNotFound);
+        assert_eq!(beside(Fate::NotDone), Cause::Unspecified);
     }
 
     #[test]

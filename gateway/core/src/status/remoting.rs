@@ -190,7 +190,8 @@ impl Rejection {
         self.code == SYSTEM_BUSY
     }
 
-    /// Whether a broker had no memory for the response. Every release names the limit.
+    /// Whether a broker had no memory for the response. Its status is RocketMQ's, which has no field
+    /// for a cause, so the message names the limit.
     pub fn is_congestion(&self) -> bool {
         self.is_busy() && self.remark.contains("limits.receive_bytes")
     }

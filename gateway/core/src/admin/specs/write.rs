@@ -79,7 +79,7 @@ impl AdminFanout {
         let Some(error) = checks.error() else { return Ok(()) };
         let fate = if error.fate() == Fate::Rejected { Fate::Rejected } else { Fate::NotDone };
         let message = format!("nothing was changed anywhere: {}", error.message);
-        Err(Error { fate: fate.into(), message, ..Default::default() })
+        Err(Error { fate: fate.into(), message, cause: error.cause })
     }
 
     pub(super) async fn write(

@@ -2,7 +2,7 @@
 
 use proto::{
     acl::{self, InvalidAcl, Pattern},
-    legacy::refusal::Cause,
+    admin::error::Cause,
     users::{Account, Policy, change_user_request::Change},
 };
 
@@ -11,10 +11,19 @@ use proto::{
 pub(super) enum EditError {
     #[error(transparent)]
     Invalid(#[from] InvalidAcl),
-    #[error("{}; updateUser changes it", Cause::UserExists)]
+    #[error("the user exists; updateUser changes it")]
     Exists,
     #[error("no such user")]
     NotFound,
+}
+
+impl EditError {
+    pub(super) fn cause(&self) -> Cause {
+        match self {
+            Self::Exists => Cause::UserExists,
+            Self::Invalid(_) | Self::NotFound => Cause::Unspecified,
+        }
+    }
 }
 
 /// The account after `change`; `None` for no user. Idempotent.

@@ -100,8 +100,11 @@ impl AdminFanout {
             let before = found.records.remove(name).unwrap_or_default();
             // After a conflict, this may be the first attempt's own write.
             audited.old.get_or_insert_with(|| account_json(before.account.as_ref()));
-            let account = edit::edited(before.account.as_ref(), change.clone())
-                .map_err(|error| rejected(format!("user {name}: {error}")))?;
+            let account =
+                edit::edited(before.account.as_ref(), change.clone()).map_err(|error| Error {
+                    cause: error.cause().into(),
+                    ..rejected(format!("user {name}: {error}"))
+                })?;
             if name == access.user()
                 && !account.as_ref().is_some_and(|account| account.super_user && !account.disabled)
             {
