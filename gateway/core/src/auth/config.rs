@@ -88,7 +88,11 @@ pub fn read_initial_user(path: &Path) -> Result<Record, InvalidSetting> {
         .map_err(|error| invalid(format!("invalid YAML in line {}", error.marker().line())))?;
     let text = |key: &str| {
         let entry = scalars.chunks_exact(2).find(|entry| entry[0] == key);
-        entry.map(|entry| entry[1].clone()).ok_or_else(|| invalid(format!("{key} is missing")))
+        let value = &entry.ok_or_else(|| invalid(format!("{key} is missing")))?[1];
+        if value.contains(char::REPLACEMENT_CHARACTER) {
+            return Err(invalid(format!("{key} is not valid text; save the file as UTF-8")));
+        }
+        Ok(value.clone())
     };
     let name = text("accessKey")?;
     let secret = Some(Secret { key: text("secretKey")? });
@@ -116,13 +120,28 @@ fn scalars(yaml: &str) -> Result<Vec<String>, ScanError> {
 mod tests {
     use super::*;
 
+    fn read(bytes: impl AsRef<[u8]>) -> Result<String, InvalidSetting> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        read_initial_user(file.path()).map(|user| user.account.unwrap().secret.unwrap().key)
+    }
+
+    #[test]
+    fn only_a_comment_may_be_invalid_text() {
+        let marked = "\u{feff}accessKey: a\r\nsecretKey: k\r\n";
+        let utf16: Vec<_> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(read(utf16).unwrap(), "k");
+        assert_eq!(read(b"# \xc5\xe4\xd5\x5c\naccessKey: a\nsecretKey: k\n").unwrap(), "k");
+
+        let error = read(b"accessKey: a\nsecretKey: hush\xc5\xe4\n").unwrap_err().to_string();
+        assert!(
+            error.contains("secretKey is not valid text") && !error.contains("hush"),
+            "{error}"
+        );
+    }
+
     #[test]
     fn the_initial_user_is_read_as_written_and_errors_quote_nothing() {
-        let read = |text: &str| {
-            let file = tempfile::NamedTempFile::new().unwrap();
-            std::fs::write(&file, text).unwrap();
-            read_initial_user(file.path()).map(|user| user.account.unwrap().secret.unwrap().key)
-        };
         assert_eq!(read("\u{feff}# tools\r\naccessKey: a\r\nsecretKey: 007\r\n").unwrap(), "007");
         for text in ["accessKey: a\nsecretKey:\n", "accessKey: a\nsecretKey: \"hush", "hush"] {
             let error = read(text).unwrap_err().to_string();

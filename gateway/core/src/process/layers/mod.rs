@@ -6,6 +6,8 @@ pub mod dialect;
 mod keys;
 mod paths;
 mod properties;
+#[cfg(test)]
+mod text_test;
 
 use std::{
     collections::BTreeMap,
@@ -145,6 +147,8 @@ impl Layers {
             if !keys.has(&key) && !keys.has_table(&key) {
                 return Err(keys.unknown(key, location));
             }
+            check_text(&key, &self::text(&value), &location)?;
+
             // A number of bytes needs no quotes.
             let default = defaults.get(&key).and_then(Value::as_str);
             let is_size = default.is_some_and(|default| {
@@ -199,13 +203,21 @@ impl Layers {
     }
 }
 
-/// Reads a file as editors save it: by its byte-order mark, as UTF-8, or else as Latin-1 like Java.
+/// Reads a file as UTF-8, or by its byte-order mark. Other bytes become U+FFFD, which a comment may
+/// hold and [`check_text`] refuses in a value.
 fn read_text(path: &Path) -> Result<String, LayerError> {
     let bytes =
         std::fs::read(path).map_err(|source| LayerError::File { path: path.to_owned(), source })?;
-    let encoding =
-        if str::from_utf8(&bytes).is_ok() { encoding_rs::UTF_8 } else { encoding_rs::WINDOWS_1252 };
-    Ok(encoding.decode(&bytes).0.into_owned())
+    Ok(encoding_rs::UTF_8.decode(&bytes).0.into_owned())
+}
+
+/// The error does not quote the value, which may be a secret.
+fn check_text(key: &str, value: &str, origin: &str) -> Result<(), LayerError> {
+    if value.contains(char::REPLACEMENT_CHARACTER) {
+        let why = "the value is not valid text; save the file as UTF-8";
+        return Err(LayerError::message(format!("{key} in {origin}: {why}")));
+    }
+    Ok(())
 }
 
 /// Converts an assignment to the type of the setting's default, so a name such as `007` stays a
