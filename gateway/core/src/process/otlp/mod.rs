@@ -24,7 +24,7 @@ use tracing::{info, warn};
 use self::convert::attribute;
 use super::blocking::run_blocking;
 
-pub use push::{Endpoint, PushError};
+pub use push::Endpoint;
 
 /// Minimum time between pushes: each costs as much as a scrape.
 pub const INTERVAL_MIN: Duration = Duration::from_secs(1);

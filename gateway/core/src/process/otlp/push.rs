@@ -2,12 +2,13 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::{Request, StatusCode, client::conn::http1, header};
-use hyper_util::rt::TokioIo;
 use proto::address::{split_address, strip_brackets};
-use tokio::time::timeout;
+use reqwest::{
+    Client, StatusCode,
+    dns::{Addrs, Name, Resolve, Resolving},
+    header::CONTENT_TYPE,
+    redirect::Policy,
+};
 
 /// RocketMQ's default.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,44 +49,79 @@ impl fmt::Display for Endpoint {
 
 /// The reason a push failed.
 #[derive(Debug, thiserror::Error)]
-pub enum PushError {
-    /// The connection could not be established.
-    #[error("connect: {0}")]
-    Connect(std::io::Error),
-    /// The HTTP exchange failed.
-    #[error("send: {0}")]
-    Send(#[from] hyper::Error),
-    /// The collector responded with a status other than 2xx.
+pub(super) enum PushError {
+    #[error(transparent)]
+    Http(#[from] reqwest::Error),
     #[error("the collector responded with {0}")]
     Refused(StatusCode),
-    /// No response within 3 s.
-    #[error("no response within {TIMEOUT:?}")]
-    TimedOut,
 }
 
+/// Resolves names as the connections between nodes do, which outlast a failure of DNS.
+struct Resolver;
+
+impl Resolve for Resolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move {
+            // The URL supplies the port.
+            let addresses = proto::net::resolve(&format!("{}:0", name.as_str())).await?;
+            Ok(Box::new(addresses.into_iter()) as Addrs)
+        })
+    }
+}
+
+fn client() -> reqwest::Result<Client> {
+    // reqwest sets up TLS even for plain HTTP. That needs a provider, which may be installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+
+    Client::builder()
+        // Loading the machine's CA certificates fails if it has none.
+        .tls_certs_only([])
+        .dns_resolver(Resolver)
+        .no_proxy()
+        .redirect(Policy::none())
+        .timeout(TIMEOUT)
+        .build()
+}
+
+/// The body of the response is not read.
 pub(super) async fn push(endpoint: &Endpoint, body: Vec<u8>) -> Result<(), PushError> {
     proto::net::first_lookup(&endpoint.host).await;
-    timeout(TIMEOUT, try_push(endpoint, body)).await.unwrap_or(Err(PushError::TimedOut))
-}
 
-async fn try_push(endpoint: &Endpoint, body: Vec<u8>) -> Result<(), PushError> {
-    let stream = proto::net::connect(&endpoint.host).await.map_err(PushError::Connect)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let request = Request::post(&endpoint.path)
-        .header(header::HOST, &endpoint.host)
-        .header(header::CONTENT_TYPE, "application/x-protobuf")
-        .body(Full::new(Bytes::from(body)))
-        .expect("an endpoint is a valid header");
-    // The connection makes progress only while it is polled. It may close with the response.
-    let send = async move { sender.send_request(request).await.map(|response| response.status()) };
-    let (status, _) = tokio::join!(send, connection);
-    let status = status?;
+    let request = client()?.post(endpoint.to_string());
+    let response = request.header(CONTENT_TYPE, "application/x-protobuf").body(body).send().await?;
+    let status = response.status();
     if status.is_success() { Ok(()) } else { Err(PushError::Refused(status)) }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::TcpListener,
+    };
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_redirect_is_a_refusal() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let endpoint: Endpoint = format!("http://localhost:{port}").parse().unwrap();
+        let collector = tokio::spawn(async move {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !request.ends_with(b"samples") {
+                request.push(socket.read_u8().await.unwrap());
+            }
+            let response = "HTTP/1.1 307 \r\nlocation: /other\r\ncontent-length: 0\r\n\r\n";
+            socket.write_all(response.as_bytes()).await.unwrap();
+            request
+        });
+
+        let error = push(&endpoint, b"samples".to_vec()).await.unwrap_err();
+        assert!(matches!(error, PushError::Refused(StatusCode::TEMPORARY_REDIRECT)), "{error:?}");
+        assert!(collector.await.unwrap().starts_with(b"POST /v1/metrics HTTP/1.1\r\n"));
+    }
 
     #[test]
     fn an_endpoint_is_an_address_and_perhaps_a_path() {
