@@ -3,7 +3,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | [`registry`] | derives leaders and routes from broker reports; no clock, no network |
+//! | `registry` | derives leaders and routes from broker reports; no clock, no network |
 //! | [`state`] | the registry with its clock, and the view that requests are served from |
 //! | [`grpc`] | the Registry service for brokers, other access points and tools |
 //! | [`metrics`] | Prometheus metrics |
@@ -19,7 +19,7 @@ mod cut_off;
 mod fetch;
 pub mod grpc;
 pub mod metrics;
-pub mod registry;
+mod registry;
 mod routes;
 pub mod server;
 pub mod state;

@@ -35,14 +35,14 @@ use self::regions::{Listed, OtherRegion};
 use crate::routes::{self, Routes};
 
 /// Time without a report after which a node is considered dead: three heartbeats.
-pub const DEAD_AFTER: Duration = Duration::from_secs(15);
+pub(crate) const DEAD_AFTER: Duration = Duration::from_secs(15);
 
 /// Maximum number of registered nodes; a cluster has a few hundred.
 const NODES_MAX: usize = 10_000;
 
 /// The reason a report was refused. The node's earlier report, if any, is kept.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RegisterError {
+pub(crate) enum RegisterError {
     #[error("broker name {0:?} is not valid")]
     BrokerName(String),
     #[error("the report has no group id: the group has not formed yet")]
@@ -63,7 +63,7 @@ pub enum RegisterError {
 
 /// The registered broker groups, with their nodes and topics.
 #[derive(Debug, Default)]
-pub struct Registry {
+pub(crate) struct Registry {
     groups: BTreeMap<BrokerName, Group>,
     nodes: usize,
     listed: BTreeMap<BrokerName, Listed>,
@@ -128,7 +128,7 @@ pub(crate) struct StandbyReport {
 
 impl Registry {
     /// Records a broker's report.
-    pub fn register(&mut self, now: Instant, report: &RegisterRequest) -> RegisterResponse {
+    pub(crate) fn register(&mut self, now: Instant, report: &RegisterRequest) -> RegisterResponse {
         self.register_since(now, report, None, None)
     }
 
@@ -215,7 +215,7 @@ impl Registry {
     }
 
     /// Removes a node from the routes immediately, on a planned shutdown.
-    pub fn unregister(&mut self, request: &UnregisterRequest) {
+    pub(crate) fn unregister(&mut self, request: &UnregisterRequest) {
         let Some(group) = self.groups.get_mut(request.broker_name.as_str()) else { return };
         let same_boot = |node: &Node| node.boot_id == request.boot_id;
         if group.nodes.get(&request.node_id).is_some_and(same_boot) {
@@ -227,7 +227,7 @@ impl Registry {
     }
 
     /// Removes the nodes that have timed out, and returns their number.
-    pub fn expire(&mut self, now: Instant) -> usize {
+    pub(crate) fn expire(&mut self, now: Instant) -> usize {
         self.expire_lists(now);
         let before = self.nodes;
         for group in self.groups.values_mut() {
@@ -249,7 +249,7 @@ impl Registry {
     }
 
     /// The leaders and routes to serve to clients and brokers.
-    pub fn view(&mut self) -> View {
+    pub(crate) fn view(&mut self) -> View {
         View { groups: self.group_views(), topics: Arc::new(self.all_routes(None)) }
     }
 
@@ -332,7 +332,7 @@ impl Registry {
     }
 
     /// The number of nodes that reported within [`DEAD_AFTER`].
-    pub fn nodes(&self) -> usize {
+    pub(crate) fn nodes(&self) -> usize {
         self.nodes
     }
 }

@@ -30,7 +30,7 @@ const EXPIRE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The version and topics that were last sent to a watcher.
 #[derive(Debug)]
-pub struct WatchCursor {
+pub(crate) struct WatchCursor {
     version: u64,
     /// The position in the change log.
     topics: u64,
@@ -69,7 +69,7 @@ impl State {
     }
 
     /// See [`Registry::register`].
-    pub fn register(&self, report: &RegisterRequest) -> RegisterResponse {
+    pub(crate) fn register(&self, report: &RegisterRequest) -> RegisterResponse {
         self.register_since(report, None, None)
     }
 
@@ -114,7 +114,7 @@ impl State {
     }
 
     /// See [`Registry::unregister`].
-    pub fn unregister(&self, request: &UnregisterRequest) {
+    pub(crate) fn unregister(&self, request: &UnregisterRequest) {
         let UnregisterRequest { broker_name, node_id, .. } = request;
         info!(%broker_name, node_id, "node deregistered");
         self.change(|registry| registry.unregister(request));
@@ -143,7 +143,7 @@ impl State {
 
     /// The groups and topics of `cluster`, or of all clusters if it is empty, with the addresses
     /// for the listener at index `listener`.
-    pub fn snapshot(&self, cluster: &str, listener: usize) -> SnapshotResponse {
+    pub(crate) fn snapshot(&self, cluster: &str, listener: usize) -> SnapshotResponse {
         self.next_response(cluster, listener, None, false).0
     }
 
@@ -224,7 +224,7 @@ impl State {
     }
 
     /// The number of live nodes.
-    pub fn nodes(&self) -> usize {
+    pub(crate) fn nodes(&self) -> usize {
         self.registry.lock().nodes()
     }
 
@@ -242,12 +242,12 @@ impl State {
     }
 
     /// Ends the streams that would otherwise keep the server from stopping.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.closing.send_replace(true);
     }
 
     /// Becomes true when the NameServer is about to stop.
-    pub fn closing(&self) -> watch::Receiver<bool> {
+    pub(crate) fn closing(&self) -> watch::Receiver<bool> {
         self.closing.subscribe()
     }
 }

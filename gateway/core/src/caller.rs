@@ -58,11 +58,11 @@ pub struct Caller {
 }
 
 /// The timeout of a request without a deadline.
-pub const NO_DEADLINE: Duration = Duration::from_secs(30);
+pub(crate) const NO_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Longer timeouts are capped at this. Clients send up to 60 years for Telemetry, which has no
 /// deadline here anyway; the cap keeps clock arithmetic from overflowing.
-pub const DEADLINE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const DEADLINE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 const UNSPECIFIED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 

@@ -147,14 +147,14 @@ impl Refusal {
     }
 
     /// The error for an admin response.
-    pub fn to_admin(&self) -> admin::Error {
+    pub(crate) fn to_admin(&self) -> admin::Error {
         let is_missing = matches!(self, Self::TopicNotFound(_));
         let cause = if is_missing { Cause::TopicNotFound } else { Cause::Unspecified };
         admin::Error { fate: self.outcome().into(), message: self.to_string(), cause: cause.into() }
     }
 
     /// The status for a Telemetry stream, which has no payload for it.
-    pub fn to_stream_error(&self) -> Status {
+    pub(crate) fn to_stream_error(&self) -> Status {
         let code = match self.code() as i32 {
             40_000..50_000 => tonic::Code::InvalidArgument,
             _ => tonic::Code::Internal,
@@ -204,7 +204,7 @@ fn name_code(kind: NameKind) -> Code {
 }
 
 /// Converts an admin error to the official protocol, which encodes the outcome in the code.
-pub fn of_admin(error: &admin::Error) -> v2::Status {
+pub(crate) fn of_admin(error: &admin::Error) -> v2::Status {
     let code = match error.fate() {
         Fate::Rejected => Code::BadRequest,
         Fate::NotDone => Code::HaNotAvailable,

@@ -38,19 +38,19 @@ const MESSAGE_TYPE: &str = "message.type";
 const MIXED: &str = "MIXED";
 
 /// Serves consoles that use RocketMQ's admin API.
-pub struct OfficialAdmin<A> {
+pub(crate) struct OfficialAdmin<A> {
     ours: Arc<A>,
     log: LogLevel,
 }
 
 impl<A: RaftMqAdmin> OfficialAdmin<A> {
     /// Delegates to `ours`, except for the log level, which belongs to this process.
-    pub fn new(ours: Arc<A>, log: LogLevel) -> Self {
+    pub(crate) fn new(ours: Arc<A>, log: LogLevel) -> Self {
         Self { ours, log }
     }
 
     /// Wraps this in a tonic service.
-    pub fn into_service(self) -> AdminServer<Self> {
+    pub(crate) fn into_service(self) -> AdminServer<Self> {
         AdminServer::new(self)
     }
 

@@ -2,7 +2,7 @@
 
 use crate::layers::{Key, key};
 
-pub const MODE: Key = key(
+pub(crate) const MODE: Key = key(
     "auth.mode",
     "off: no users. audit: log what would be refused. enforce: refuse it.\nA running cluster changes node by node from off to audit, then to enforce.",
 );
@@ -10,17 +10,17 @@ pub const SECRET_FILE: Key = key(
     "auth.secret_file",
     "File with the cluster secret, by which nodes authenticate each other. Needed unless auth.mode\nis off. Further lines are accepted too, for rotation. Reloaded when it changes.",
 );
-pub const INITIAL_USER_FILE: Key = key(
+pub(crate) const INITIAL_USER_FILE: Key = key(
     "auth.initial_user_file",
     "Brokers only: YAML with accessKey and secretKey of a super user, which is created if no user\nof that name ever existed.",
 );
-pub const MAX_CLOCK_SKEW: Key =
+pub(crate) const MAX_CLOCK_SKEW: Key =
     key("auth.max_clock_skew", "Maximum difference between a signature's time and this node's.");
-pub const CLIENT_UTC_OFFSETS: Key = key(
+pub(crate) const CLIENT_UTC_OFFSETS: Key = key(
     "auth.client_utc_offsets",
     "Several official clients sign their local time as if it were UTC. any: accept every time\nzone. A list such as +00:00,+08:00: only these, which shortens the life of a signature.",
 );
-pub const TRUSTED_PROXIES: Key = key(
+pub(crate) const TRUSTED_PROXIES: Key = key(
     "auth.trusted_proxies",
     "Addresses or CIDR blocks of balancers whose PROXY protocol header (v1 or v2) names the client.",
 );

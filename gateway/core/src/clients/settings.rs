@@ -18,10 +18,10 @@ use proto::{
 const PRODUCER_ATTEMPTS: i32 = 3;
 
 /// Default delivery attempts of a consumer group: the first delivery and 16 retries.
-pub const CONSUMER_ATTEMPTS: i32 = 17;
+pub(crate) const CONSUMER_ATTEMPTS: i32 = 17;
 
 /// RocketMQ's delays before each redelivery.
-pub const CONSUMER_BACKOFF: [Duration; 18] = [
+pub(crate) const CONSUMER_BACKOFF: [Duration; 18] = [
     Duration::from_secs(1),
     Duration::from_secs(5),
     Duration::from_secs(10),

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 pub use self::{
     remote::{RemoteDirectory, RemoteDirectoryConfig},
     shared::SharedDirectory,
-    table::{Claim, REBUILT_VERSION, View, better_claim, merge_topics},
+    table::{Claim, REBUILT_VERSION, View, merge_topics},
     update::{TopicChanges, TopicUpdate},
     wire::WireError,
 };

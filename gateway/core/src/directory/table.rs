@@ -36,7 +36,7 @@ impl Claim {
 }
 
 /// Whether `new` replaces `old`. An equal claim does: it is a later report of the same fact.
-pub fn better_claim(old: &GroupView, new: &GroupView) -> bool {
+pub(crate) fn better_claim(old: &GroupView, new: &GroupView) -> bool {
     Claim::of(new) >= Claim::of(old)
 }
 

@@ -13,11 +13,11 @@ use crate::{
     routing::endpoints::parse_address,
 };
 
-pub const ROUTE_KEY: Key = key(
+pub(crate) const ROUTE_KEY: Key = key(
     "remoting.route",
     "The address that routes give classic clients for a broker group. broker: the group's\nremoting.advertise, else its leader. access-point: the node that the client asked.",
 );
-pub const ADVERTISE_KEY: Key = key(
+pub(crate) const ADVERTISE_KEY: Key = key(
     "remoting.advertise",
     "HOST:PORT to give classic clients, such as a balancer's or a mapped port; or a list with one for\neach listener. With remoting.route = broker it stands for this broker's group: set it on every\nreplica. With access-point it stands for this node.\nEmpty: the leader's address, or the local address of the client's connection.",
 );

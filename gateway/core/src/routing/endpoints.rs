@@ -16,7 +16,7 @@ const LIST_ADDRESSES: usize = 16;
 
 /// The `:authority` that a client sent: the address as it dialled it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DialledAuthority(pub String);
+pub(crate) struct DialledAuthority(pub(crate) String);
 
 /// One address as `Endpoints`; `None` when it is not `host:port`.
 pub(crate) fn parse_address(address: &str) -> Option<Endpoints> {

@@ -27,7 +27,7 @@ use super::blocking::run_blocking;
 pub use push::Endpoint;
 
 /// Minimum time between pushes: each costs as much as a scrape.
-pub const INTERVAL_MIN: Duration = Duration::from_secs(1);
+pub(crate) const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The resource attributes that identify this node's metrics.
 #[derive(Debug, Clone)]

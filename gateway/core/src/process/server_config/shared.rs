@@ -15,7 +15,7 @@ pub const WORKERS_KEY: Key = key(
     "Threads that serve requests. By default, one for each CPU that the process may use.",
 );
 /// The default of `workers` if the number of CPUs is unknown.
-pub const WORKERS_DEFAULT: usize = 2;
+pub(crate) const WORKERS_DEFAULT: usize = 2;
 
 /// The default of `workers`: the CPUs that the affinity mask and the cgroup quota allow.
 pub fn default_workers() -> usize {
