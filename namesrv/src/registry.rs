@@ -307,14 +307,14 @@ impl Registry {
 
     pub(crate) fn standbys(&self, listener: usize) -> Vec<RegisteredStandby> {
         let describe = |(id, node, report): (u64, &Node, &StandbyReport)| {
-            let mut standby = RegisteredStandby::default();
-            standby.cluster.clone_from(&node.claim.cluster);
-            standby.broker_name = node.claim.broker_name.to_string();
-            standby.node_id = id;
             let address = node.client_addresses.get(listener).unwrap_or(&node.client_address);
-            standby.client_address.clone_from(address);
-            standby.set_standing(report.standing);
-            standby
+            RegisteredStandby {
+                cluster: node.claim.cluster.clone(),
+                broker_name: node.claim.broker_name.to_string(),
+                node_id: id,
+                client_address: address.clone(),
+                standing: report.standing.into(),
+            }
         };
         self.standby_nodes().map(describe).collect()
     }

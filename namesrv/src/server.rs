@@ -82,7 +82,7 @@ pub struct NameServer {
 }
 
 impl NameServer {
-    /// Opens the ports. Nothing is served yet. Operators change the process's log level through `log`.
+    /// Opens the ports. Nothing is served yet. Operators change the log level through `log`.
     pub async fn open(config: Settings, log: LogLevel) -> Result<Self, Error> {
         let mut listeners = Vec::new();
         for address in config.listeners() {

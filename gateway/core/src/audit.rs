@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn repeats_and_floods_are_counted_instead_of_logged() {
-        let mut recent = Audit::default().recent.into_inner().unwrap();
+        let mut recent = Audit::default().recent.into_inner();
         let start = recent.since;
         let mut admit = |user: &str, at| {
             let of = Subject { user, source: [10, 0, 0, 1].into(), operation: "SendMessage" };

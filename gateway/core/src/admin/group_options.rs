@@ -41,8 +41,7 @@ impl AdminFanout {
             self.replace_group_options(caller, options.clone()).await?;
             return Ok(PutGroupOptionsResponse::default());
         }
-        let mut list = ListGroupOptionsRequest::default();
-        list.group.clone_from(&options.group);
+        let list = ListGroupOptionsRequest { group: options.group.clone() };
         let known = self.group_options(caller, list).await?.options;
         options.version = next_version(known.first().map_or(0, |known| known.version));
         let responses =

@@ -97,7 +97,7 @@ impl AdminFanout {
         groups: Vec<BrokerName>,
         to: &BrokerName,
     ) -> Result<(), Error> {
-        let mut request = ListQueueConfigsRequest {
+        let request = ListQueueConfigsRequest {
             topic: topic.map(Topic::to_string).unwrap_or_default(),
             with_subscriptions: true,
         };

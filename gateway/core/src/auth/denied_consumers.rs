@@ -37,10 +37,11 @@ impl DeniedConsumers {
         let count: usize = by_user.values().map(Vec::len).sum();
         for permission in needed.iter().filter(is_consumer).take(MAX_DENIALS.saturating_sub(count))
         {
-            let mut denial = ConsumerDenial::default();
-            denial.group.clone_from(&permission.name);
-            denial.caller = format!("{user}@{source}");
-            denial.permission = missing.to_string();
+            let denial = ConsumerDenial {
+                group: permission.name.clone(),
+                caller: format!("{user}@{source}"),
+                permission: missing.to_string(),
+            };
 
             let denials = by_user.entry(user.to_owned()).or_default();
             if denials.len() >= MAX_PER_USER {

@@ -132,8 +132,8 @@ impl RemoteDirectory {
         }
     }
 
-    /// Whether every NameServer has said that the group has no leader. One that cannot be reached keeps
-    /// its last word, so a node that is cut off does not take its own state for the group's.
+    /// Whether every NameServer has said that the group has no leader. One that cannot be reached
+    /// keeps its last word, so a node that is cut off does not take its own state for the group's.
     pub fn is_known_leaderless(&self, group: &BrokerName) -> bool {
         let watchers = self.inner.watchers.lock();
         let table = self.inner.table.lock();

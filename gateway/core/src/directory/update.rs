@@ -23,6 +23,7 @@ impl TopicUpdate {
         Self { routes, is_complete }
     }
 
+    #[cfg(test)]
     pub(crate) fn all(routes: Vec<TopicRoute>) -> Self {
         let routes = routes.into_iter().map(|route| (route.topic.clone(), Some(Arc::new(route))));
         Self::new(routes.collect(), true)

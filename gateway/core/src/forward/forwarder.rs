@@ -30,6 +30,7 @@ use crate::{
 const ANY_GROUP_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The caller, destination and retry policy of a forwarded request.
+#[derive(Debug)]
 pub struct ForwardContext<'a> {
     pub caller: &'a Caller,
     /// The client's metadata, which is forwarded with the request.

@@ -112,13 +112,14 @@ impl Streamed for ClassicCalls {
     type Response = classic::Response;
 
     fn call(caller: &Caller, group: &BrokerName, request: &Self::Request) -> Option<Call> {
-        let mut call = Call::default();
-        call.request.clone_from(&request.request);
-        call.reader = request.reader;
-        call.timeout_ms = millis(caller.remaining(Instant::now()));
-        call.broker_name = group.to_string();
-        call.grant = grant(caller);
-        Some(call)
+        Some(Call {
+            request: request.request.clone(),
+            reader: request.reader,
+            timeout_ms: millis(caller.remaining(Instant::now())),
+            broker_name: group.to_string(),
+            grant: grant(caller),
+            ..Default::default()
+        })
     }
 
     async fn open(

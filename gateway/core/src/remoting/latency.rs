@@ -27,6 +27,7 @@ struct Labels {
 pub struct RequestLatencies(Family<Labels, Histogram>);
 
 /// A remoting request whose response is ready.
+#[derive(Debug)]
 pub struct Completed {
     /// The request code, as RocketMQ's metrics name it.
     pub request: &'static str,

@@ -32,14 +32,14 @@ const LAST_ATTEMPT: Duration = Duration::from_millis(400);
 
 pub type Keys = Option<Arc<TopicKeys>>;
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct KeyCache {
     /// Avoids the lock while no topic is known to have keys.
     has_keys: AtomicBool,
     entries: RwLock<HashMap<Topic, Entry>>,
 }
 
-#[derive(Clone, Default)]
+#[derive(Debug, Clone, Default)]
 struct Entry {
     keys: Keys,
     /// The topic's version in the directory when a leader last responded, and at that leader.
@@ -48,7 +48,7 @@ struct Entry {
     fetching: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 struct Versions {
     route: u64,
     leader: u64,
@@ -153,6 +153,7 @@ pub(crate) async fn fetch_newest(forwarder: &Forwarder, route: &TopicRoute) -> O
 }
 
 /// Spaces the attempts of a send that leaders refuse while its topic's placement changes.
+#[derive(Debug)]
 pub struct Pauses {
     next: Duration,
     until: Instant,

@@ -219,7 +219,7 @@ async fn the_leader_authorizes_a_call_again() {
 #[tokio::test]
 async fn a_change_is_audited_once() {
     let log = NamedTempFile::new().expect("a file");
-    let writer = Mutex::new(log.reopen().expect("it exists"));
+    let writer = Arc::new(log.reopen().expect("it exists"));
     // The subscriber is global, so the log has the records of other tests too.
     tracing_subscriber::fmt().with_writer(writer).init();
     for link in LINKS {

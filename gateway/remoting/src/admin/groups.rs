@@ -190,8 +190,7 @@ pub(super) async fn list(call: &mut Call) -> Result<Vec<GroupConfig>, Rejection>
 
 /// The options of one consumer group, or of all if `group` is empty.
 async fn options(call: &mut Call, group: &str) -> Result<HashMap<String, GroupOptions>, Rejection> {
-    let mut request = ListGroupOptionsRequest::default();
-    group.clone_into(&mut request.group);
+    let request = ListGroupOptionsRequest { group: group.to_owned() };
     let listed = admin!(call, admin.list_group_options, request).options;
     Ok(listed.into_iter().map(|config| (config.group.clone(), config)).collect())
 }

@@ -41,7 +41,7 @@ pub(crate) async fn query(call: &mut Call) -> Outcome {
             let by_tag = kind == "T";
             let by = match last_ticket(call.text("lastKey"))? {
                 None if !by_tag => By::Key(text),
-                previous => By::Search(proto::classic::Search { text, by_tag, previous }),
+                previous => By::Search(classic::Search { text, by_tag, previous }),
             };
             (by, call.required("maxNum")?)
         }

@@ -258,8 +258,7 @@ pub(super) async fn queue_configs(
     call: &mut Call,
     topic: &str,
 ) -> Result<Vec<QueueConfig>, Rejection> {
-    let mut request = ListQueueConfigsRequest::default();
-    topic.clone_into(&mut request.topic);
+    let request = ListQueueConfigsRequest { topic: topic.to_owned(), ..Default::default() };
     Ok(admin!(call, admin.list_queue_configs, request).queues)
 }
 

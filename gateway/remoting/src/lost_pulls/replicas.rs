@@ -136,7 +136,7 @@ impl Replicas {
         group: &ConsumerGroup,
         queues: &[Queue],
     ) -> HashSet<Queue> {
-        let mut request = FindOpenPullsRequest {
+        let request = FindOpenPullsRequest {
             broker_name: broker.to_string(),
             group: group.to_string(),
             queues: to_wire(queues),

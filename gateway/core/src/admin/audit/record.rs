@@ -74,6 +74,7 @@ pub async fn audit_broker_change<Q: prost::Message + Sync, A>(
 }
 
 /// A change in progress. It is logged when dropped, so that a cancelled change is recorded too.
+#[derive(Debug)]
 pub struct Record {
     origin: Option<Origin>,
     user: String,

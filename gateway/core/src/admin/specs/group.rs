@@ -23,8 +23,7 @@ impl AdminFanout {
     ) -> Result<AlterSpecResponse, Error> {
         let name = &change.group;
         name.parse::<ConsumerGroup>().map_err(|error| Refusal::from(error).to_admin())?;
-        let mut request = ListSpecsRequest::default();
-        request.group.clone_from(name);
+        let request = ListSpecsRequest { group: name.clone(), ..Default::default() };
         let mut catalogs = Vec::new();
         let mut unreachable = Vec::new();
         let mut merged = Catalog::default();

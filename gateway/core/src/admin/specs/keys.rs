@@ -104,7 +104,7 @@ impl RouteChange<'_> {
             return Ok(None);
         }
 
-        // It stays absent until it is first turned on, because its presence selects the stored command.
+        // It stays absent until it is first turned on, so that the topic's record stays as it is.
         if named.dedup_refuse_conflicts() || settings.refuses_conflicts.is_some() {
             settings.refuses_conflicts =
                 named.dedup_refuse_conflicts.or(settings.refuses_conflicts);

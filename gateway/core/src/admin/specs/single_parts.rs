@@ -67,14 +67,15 @@ impl AdminFanout {
         let info = altered.topic_info.unwrap_or_default();
         let mut response = UpdateTopicResponse::default();
         for host in altered.topic.unwrap_or_default().hosts {
-            let mut queues = QueueConfig::default();
-            queues.topic.clone_from(&request.topic);
-            queues.read_queues = host.read_queues();
-            queues.write_queues = host.write_queues();
-            queues.permission = host.permission();
-            queues.version = info.version;
-            queues.broker_name = host.broker_name;
-            response.queues.push(queues);
+            response.queues.push(QueueConfig {
+                topic: request.topic.clone(),
+                read_queues: host.read_queues(),
+                write_queues: host.write_queues(),
+                permission: host.permission(),
+                version: info.version,
+                broker_name: host.broker_name,
+                ..Default::default()
+            });
         }
         response.topic = Some(info);
         Ok(response)

@@ -52,9 +52,8 @@ impl AdminFanout {
         let mut result = Ok(());
 
         for _ in 0..MAX_ATTEMPTS {
-            let mut change = TopicSpec::default();
-            trace::TOPIC.clone_into(&mut change.topic);
-            change.hosts = self.missing_trace_hosts(node, names).await?;
+            let hosts = self.missing_trace_hosts(node, names).await?;
+            let change = TopicSpec { topic: trace::TOPIC.to_owned(), hosts, ..Default::default() };
             if change.hosts.is_empty() {
                 return Ok(());
             }
@@ -80,12 +79,11 @@ impl AdminFanout {
             let is_reachable = versions.reachable().iter().any(|host| host.as_str() == name);
             is_placed && (!is_reachable || holders.iter().any(|host| host.as_str() == name))
         };
-        let new_host = |name: &String| {
-            let mut host = TopicHost::default();
-            host.broker_name.clone_from(name);
-            host.read_queues = Some(1);
-            host.write_queues = Some(1);
-            host
+        let new_host = |name: &String| TopicHost {
+            broker_name: name.clone(),
+            read_queues: Some(1),
+            write_queues: Some(1),
+            ..Default::default()
         };
         Ok(names.iter().filter(|name| !has_topic(name)).map(new_host).collect())
     }

@@ -71,6 +71,7 @@ impl Resolve for Resolver {
 
 fn client() -> reqwest::Result<Client> {
     // reqwest sets up TLS even for plain HTTP. That needs a provider, which may be installed already.
+    #[expect(deprecated, reason = "the other provider is a second cryptography library to compile")]
     let _ = rustls::crypto::ring::default_provider().install_default();
 
     Client::builder()

@@ -83,13 +83,8 @@ impl Compression {
     }
 }
 
-/// Decompresses a body according to the sysFlag of a classic producer. `None` if it is not
-/// compressed, is corrupt, or would exceed [`CLASSIC_BODY_BYTES`].
-pub fn decompress(sys_flag: i32, body: &[u8]) -> Option<Vec<u8>> {
-    Compression::of_sys_flag(sys_flag)?.decompress(body, &mut |_| true)
-}
-
-/// Like [`decompress`], for the GZIP of gRPC producers.
+/// Decompresses the GZIP of a gRPC producer. `None` if it is corrupt, or would exceed
+/// [`CLASSIC_BODY_BYTES`].
 pub fn gunzip(body: &[u8]) -> Option<Vec<u8>> {
     Compression::Gzip.decompress(body, &mut |_| true)
 }

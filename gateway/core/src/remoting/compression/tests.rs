@@ -55,6 +55,10 @@ fn plain(format: Compression, body: &[u8]) -> Option<Vec<u8>> {
     counted(format, body, usize::MAX).0
 }
 
+fn decompress(sys_flag: i32, body: &[u8]) -> Option<Vec<u8>> {
+    Compression::of_sys_flag(sys_flag)?.decompress(body, &mut |_| true)
+}
+
 #[test]
 fn only_an_intact_body_within_the_limit_is_decompressed() {
     let zlib = |plain: &[u8]| compress(Zlib, plain);

@@ -269,10 +269,7 @@ impl PendingPull {
         let (records, cut) = records::write(messages, &request.queue.topic, host, &cluster)?;
         response.offset = cut.map(|offset| offset.0).or(response.offset);
 
-        let mut pulled = Box::<PulledRecords>::default();
-        pulled.response = response;
-        pulled.records = records.into();
-        Ok(Some(pulled))
+        Ok(Some(Box::new(PulledRecords { response, records: records.into(), follower: None })))
     }
 
     fn response(
