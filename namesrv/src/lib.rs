@@ -3,31 +3,23 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | [`registry`] | derives leaders and routes from broker reports; no clock, no network |
+//! | `registry` | derives leaders and routes from broker reports; no clock, no network |
 //! | [`state`] | the registry with its clock, and the view that requests are served from |
 //! | [`grpc`] | the Registry service for brokers, other access points and tools |
 //! | [`metrics`] | Prometheus metrics |
 //! | [`config`], [`server`] | settings; startup and shutdown |
 //!
-//! For clients it is an access point like any broker, through the `gateway` crate. It writes
-//! nothing
-//! to disk and does not contact other NameServers: brokers report to each of them.
+//! For clients it is an access point like any broker, through `gateway-core`. It writes nothing to
+//! disk and does not contact other NameServers: brokers report to each of them.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
 mod change_log;
-mod compat;
 pub mod config;
 mod cut_off;
 mod fetch;
 pub mod grpc;
 pub mod metrics;
-pub mod registry;
+mod registry;
 mod routes;
 pub mod server;
 pub mod state;
-
-/// Items that only RaftMQ's own crates use. They are no interface, and change with any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::grpc::standbys::StandbyService;
-}

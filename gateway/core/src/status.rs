@@ -4,11 +4,8 @@
 //! UNAVAILABLE with the outcome in the metadata; see [`proto::hop`].
 #![deny(clippy::wildcard_enum_match_arm)]
 
-#[doc(hidden)]
 pub mod batch;
-#[doc(hidden)]
 pub mod remoting;
-#[doc(hidden)]
 pub mod verification;
 
 use std::time::Duration;
@@ -16,9 +13,12 @@ use std::time::Duration;
 use proto::{
     BrokerName, InvalidFilter, InvalidName, InvalidRecallHandle, InvalidTransactionId, NameKind,
     Topic,
-    admin::{self, error::Fate},
-    hop, v2,
-    v2::Code,
+    admin::{
+        self,
+        error::{Cause, Fate},
+    },
+    hop,
+    v2::{self, Code},
 };
 use tonic::Status;
 
@@ -147,16 +147,14 @@ impl Refusal {
     }
 
     /// The error for an admin response.
-    pub fn to_admin(&self) -> admin::Error {
-        admin::Error {
-            fate: self.outcome().into(),
-            message: self.to_string(),
-            ..Default::default()
-        }
+    pub(crate) fn to_admin(&self) -> admin::Error {
+        let is_missing = matches!(self, Self::TopicNotFound(_));
+        let cause = if is_missing { Cause::TopicNotFound } else { Cause::Unspecified };
+        admin::Error { fate: self.outcome().into(), message: self.to_string(), cause: cause.into() }
     }
 
     /// The status for a Telemetry stream, which has no payload for it.
-    pub fn to_stream_error(&self) -> Status {
+    pub(crate) fn to_stream_error(&self) -> Status {
         let code = match self.code() as i32 {
             40_000..50_000 => tonic::Code::InvalidArgument,
             _ => tonic::Code::Internal,
@@ -173,7 +171,6 @@ impl From<Refusal> for v2::Status {
 
 /// A limit of this node that refuses a request. Not applied; retryable.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
-#[doc(hidden)]
 pub enum Overload {
     #[error(
         "the requests in progress at this access point have reached twice limits.send_bytes, or this connection's share of it"
@@ -207,7 +204,7 @@ fn name_code(kind: NameKind) -> Code {
 }
 
 /// Converts an admin error to the official protocol, which encodes the outcome in the code.
-pub fn of_admin(error: &admin::Error) -> v2::Status {
+pub(crate) fn of_admin(error: &admin::Error) -> v2::Status {
     let code = match error.fate() {
         Fate::Rejected => Code::BadRequest,
         Fate::NotDone => Code::HaNotAvailable,
@@ -241,7 +238,6 @@ pub(crate) fn is_busy(status: Option<&v2::Status>) -> bool {
 }
 
 /// Whether nothing was applied, and the same request may succeed soon or at another broker group.
-#[doc(hidden)]
 pub fn is_unavailable(status: Option<&v2::Status>) -> bool {
     status.is_some_and(|status| status.code() == Code::HaNotAvailable)
 }

@@ -5,10 +5,10 @@ use proto::admin::{
     ResendDeadLettersResponse,
 };
 
-use super::{Fanout, calls, merge::Responses};
+use super::{AdminFanout, calls, merge::Responses};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn redrive_dead_letters(
         &self,
         caller: &Caller,
@@ -31,7 +31,7 @@ impl Fanout {
     ) -> Result<ResendDeadLettersResponse, Error> {
         let group = vec![self.one_group(caller, &request.broker_name).await?];
         let mut responses =
-            self.call_each_newer::<calls::ResendDeadLetters>(caller, group, request).await;
+            self.call_each::<calls::ResendDeadLetters>(caller, group, request).await;
         let (_, response) = responses.remove(0);
         response
     }

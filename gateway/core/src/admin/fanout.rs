@@ -28,13 +28,16 @@ pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Upper bound for a call that waits for an object store.
 pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The implementation of [`super::AdminFanout`].
-pub(crate) struct Fanout {
+/// Implements `raftmq.admin.v1.Admin` and `raftmq.users.v1.Users` by calling the leaders of the
+/// broker groups. It needs no local broker.
+#[derive(Debug)]
+pub struct AdminFanout {
     pub(super) forwarder: Forwarder,
 }
 
-impl Fanout {
-    pub(super) fn new(transport: Transport, directory: Arc<dyn Directory>) -> Self {
+impl AdminFanout {
+    /// Finds leaders in `directory`, and connects through `transport`.
+    pub fn new(transport: Transport, directory: Arc<impl Directory>) -> Self {
         Self { forwarder: Forwarder::without_broker(transport, directory) }
     }
 
@@ -72,6 +75,21 @@ impl Fanout {
         let retry = O::retry(&request);
         let response = self.call_erased(caller, group, retry, erased::request::<O>(request));
         response.await.map(erased::response::<O>)
+    }
+
+    /// Calls the leader of the named broker group, or of the only one.
+    pub(super) async fn call_named<O: Call>(
+        &self,
+        caller: &Caller,
+        request: O::Request,
+        broker_name: fn(&O::Request) -> &str,
+    ) -> Result<O::Response, Error> {
+        let broker_name = broker_name(&request);
+        let named = (!broker_name.is_empty()).then(|| broker_name.to_owned());
+        let [group] = &chosen(&self.groups(caller).await?, named.as_slice())?[..] else {
+            return Err(rejected("there are several broker groups; name one".to_owned()));
+        };
+        self.call::<O>(caller, group, request).await
     }
 
     /// Sends the same request to each of `groups`, concurrently.

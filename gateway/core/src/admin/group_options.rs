@@ -7,10 +7,10 @@ use proto::admin::{
     PutGroupOptionsResponse,
 };
 
-use super::{Fanout, calls, settings::next_version};
+use super::{AdminFanout, calls, settings::next_version};
 use crate::{Caller, forward::operation::group_options::ListGroupOptions};
 
-impl Fanout {
+impl AdminFanout {
     /// The highest version of each group's options, sorted by name.
     pub(super) async fn group_options(
         &self,
@@ -41,8 +41,7 @@ impl Fanout {
             self.replace_group_options(caller, options.clone()).await?;
             return Ok(PutGroupOptionsResponse::default());
         }
-        let mut list = ListGroupOptionsRequest::default();
-        list.group.clone_from(&options.group);
+        let list = ListGroupOptionsRequest { group: options.group.clone() };
         let known = self.group_options(caller, list).await?.options;
         options.version = next_version(known.first().map_or(0, |known| known.version));
         let responses =

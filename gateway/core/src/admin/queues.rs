@@ -13,10 +13,10 @@ use proto::{
     queues::SUBSCRIPTIONS_PER_REQUEST,
 };
 
-use super::{Fanout, calls, merge, merge::Responses};
+use super::{AdminFanout, calls, merge, merge::Responses};
 use crate::{Caller, forward::operation::queues::QueueConfigs};
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn queue_configs(
         &self,
         caller: &Caller,
@@ -97,7 +97,7 @@ impl Fanout {
         groups: Vec<BrokerName>,
         to: &BrokerName,
     ) -> Result<(), Error> {
-        let mut request = ListQueueConfigsRequest {
+        let request = ListQueueConfigsRequest {
             topic: topic.map(Topic::to_string).unwrap_or_default(),
             with_subscriptions: true,
         };

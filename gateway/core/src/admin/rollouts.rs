@@ -2,17 +2,17 @@
 
 use proto::admin::{Error, ReleaseRolloutRequest, ReleaseRolloutResponse};
 
-use super::{Fanout, calls, merge::Responses};
+use super::{AdminFanout, calls, merge::Responses};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn release_rollout(
         &self,
         caller: &Caller,
         request: ReleaseRolloutRequest,
     ) -> Result<ReleaseRolloutResponse, Error> {
         let hosts = self.owners(caller, &request.topic, "").await?;
-        let parts = self.call_each_newer::<calls::ReleaseRollout>(caller, hosts, request).await;
+        let parts = self.call_each::<calls::ReleaseRollout>(caller, hosts, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
 
         Ok(ReleaseRolloutResponse {

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, btree_map::Entry};
 
 use proto::admin::{Error, GroupSubscription, ListSubscriptionsRequest, ListSubscriptionsResponse};
 
-use super::{Fanout, calls, fanout::rejected, merge::Responses};
+use super::{AdminFanout, calls, fanout::rejected, merge::Responses};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     pub(super) async fn subscriptions(
         &self,
         caller: &Caller,
@@ -17,7 +17,7 @@ impl Fanout {
             return Err(rejected("name a topic or a consumer group".to_owned()));
         }
         let groups = self.groups(caller).await?;
-        let parts = self.call_each_newer::<calls::ListSubscriptions>(caller, groups, request).await;
+        let parts = self.call_each::<calls::ListSubscriptions>(caller, groups, request).await;
         let parts = Responses::of(parts, |part| part.error.take());
 
         Ok(ListSubscriptionsResponse {

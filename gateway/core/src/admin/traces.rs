@@ -6,10 +6,10 @@ use proto::{
     trace,
 };
 
-use super::{Fanout, calls, fanout::rejected};
+use super::{AdminFanout, calls, fanout::rejected};
 use crate::Caller;
 
-impl Fanout {
+impl AdminFanout {
     /// Clients write their traces to any broker group, so all are asked. One that fails is a gap in
     /// the timeline.
     pub(super) async fn traces(
@@ -23,7 +23,7 @@ impl Fanout {
 
         let groups = self.groups(caller).await?;
         let topic = request.topic.clone();
-        let responses = self.call_each_newer::<calls::QueryTraces>(caller, groups, request).await;
+        let responses = self.call_each::<calls::QueryTraces>(caller, groups, request).await;
 
         let mut parts = Vec::new();
         let mut failures = Vec::new();

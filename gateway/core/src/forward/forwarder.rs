@@ -1,6 +1,7 @@
 //! Forwards a request to the leader of a broker group and returns its response.
 
 use std::{
+    fmt,
     future::Future,
     sync::Arc,
     time::{Duration, Instant},
@@ -29,6 +30,7 @@ use crate::{
 const ANY_GROUP_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The caller, destination and retry policy of a forwarded request.
+#[derive(Debug)]
 pub struct ForwardContext<'a> {
     pub caller: &'a Caller,
     /// The client's metadata, which is forwarded with the request.
@@ -49,6 +51,12 @@ pub struct Forwarder {
     pub hops: Hops,
     /// Counts the long polls that wait at other nodes.
     pub(crate) polls: Arc<Budget>,
+}
+
+impl fmt::Debug for Forwarder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Forwarder").finish_non_exhaustive()
+    }
 }
 
 impl Forwarder {

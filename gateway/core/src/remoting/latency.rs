@@ -27,6 +27,7 @@ struct Labels {
 pub struct RequestLatencies(Family<Labels, Histogram>);
 
 /// A remoting request whose response is ready.
+#[derive(Debug)]
 pub struct Completed {
     /// The request code, as RocketMQ's metrics name it.
     pub request: &'static str,
@@ -61,7 +62,6 @@ impl RequestLatencies {
     }
 
     /// Records a request of a classic client.
-    #[doc(hidden)]
     pub fn record_remoting(&self, completed: &Completed) {
         let labels = Labels {
             protocol_type: "remoting",

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
-use gateway_core::{access_point::AccessPoint, forward::channels::Lane};
+use gateway_core::{Gateway, forward::channels::Lane};
 use parking_lot::{Mutex, MutexGuard};
 use proto::{
     BrokerName, ConsumerGroup, Queue, QueueId, classic,
@@ -18,7 +18,7 @@ use tokio::{
     sync::watch,
     time::{interval, sleep, timeout},
 };
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Status, transport::Channel};
 use tracing::info;
 
 /// How long a replica holds a watch.
@@ -33,13 +33,12 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 enum State {
     Serving,
     Releasing,
-    /// It cannot be watched.
-    OlderRelease,
+
     Unreachable,
 }
 
 pub(crate) struct Replicas {
-    access_point: AccessPoint,
+    gateway: Gateway,
     /// By client address: the result of the last watch of each replica.
     watched: Mutex<HashMap<String, State>>,
     /// When a replica last stopped responding without having released its clients.
@@ -47,8 +46,8 @@ pub(crate) struct Replicas {
 }
 
 impl Replicas {
-    pub(crate) fn new(access_point: AccessPoint) -> Self {
-        Self { access_point, watched: Mutex::default(), last_crash: watch::Sender::new(None) }
+    pub(crate) fn new(gateway: Gateway) -> Self {
+        Self { gateway, watched: Mutex::default(), last_crash: watch::Sender::new(None) }
     }
 
     fn watched(&self) -> MutexGuard<'_, HashMap<String, State>> {
@@ -65,15 +64,15 @@ impl Replicas {
     }
 
     fn addresses(&self, broker: &BrokerName) -> Vec<String> {
-        let Some(view) = self.access_point.directory().group(broker) else { return Vec::new() };
-        let own = &self.access_point.inner.config.access_point;
+        let Some(view) = self.gateway.directory().group(broker) else { return Vec::new() };
+        let own = &self.gateway.inner.config.access_point;
 
         let addresses = view.members.iter().map(|member| member.client_address.clone());
         addresses.filter(|address| !address.is_empty() && address != own).collect()
     }
 
     async fn client(&self, address: &str) -> Result<ClassicPullsClient<Channel>, Status> {
-        let channels = &self.access_point.inner.forwarder.channels;
+        let channels = &self.gateway.inner.forwarder.channels;
         match channels.get(address, Lane::Unary).await {
             Ok(channel) => Ok(ClassicPullsClient::new(channel)),
             Err(_) => Err(Status::unavailable("failed to connect")),
@@ -104,7 +103,7 @@ impl Replicas {
     async fn watch(&self, broker: &BrokerName, address: String) {
         let mut may_hold_pulls = true;
         while self.addresses(broker).contains(&address) {
-            // A replica that is down, stops or runs an older release responds at once.
+            // A replica that is down or stops responds at once.
             let pause = sleep(WATCH_TIME);
             let call = async {
                 self.client(&address).await?.watch_replica(WatchReplicaRequest::default()).await
@@ -112,7 +111,6 @@ impl Replicas {
             let state = match timeout(WATCH_TIME + RESPONSE_TIMEOUT, call).await {
                 Ok(Ok(response)) if response.get_ref().is_releasing => State::Releasing,
                 Ok(Ok(_)) => State::Serving,
-                Ok(Err(status)) if status.code() == Code::Unimplemented => State::OlderRelease,
                 Ok(Err(_)) | Err(_) => State::Unreachable,
             };
 
@@ -131,14 +129,14 @@ impl Replicas {
     }
 
     /// Those of `queues` for which the consumer group may have an open pull at another replica. An
-    /// unreachable replica counts as having none, and one of an older release as having all.
+    /// unreachable replica counts as having none.
     pub(super) async fn with_open_pulls(
         &self,
         broker: &BrokerName,
         group: &ConsumerGroup,
         queues: &[Queue],
     ) -> HashSet<Queue> {
-        let mut request = FindOpenPullsRequest {
+        let request = FindOpenPullsRequest {
             broker_name: broker.to_string(),
             group: group.to_string(),
             queues: to_wire(queues),
@@ -152,7 +150,6 @@ impl Replicas {
             let call = async { self.client(address).await?.find_open_pulls(request.clone()).await };
             match timeout(RESPONSE_TIMEOUT, call).await {
                 Ok(Ok(response)) => from_wire(&response.get_ref().queues),
-                Ok(Err(status)) if status.code() == Code::Unimplemented => queues.to_vec(),
                 Ok(Err(_)) | Err(_) => Vec::new(),
             }
         });

@@ -9,11 +9,11 @@ use proto::{
 use super::write::{Mode, Write};
 use crate::{
     Caller,
-    admin::{Fanout, fanout::rejected, settings::next_version},
+    admin::{AdminFanout, fanout::rejected, settings::next_version},
     status::Refusal,
 };
 
-impl Fanout {
+impl AdminFanout {
     /// The broker groups that can be reached store it, and the error names the others.
     pub(super) async fn alter_group(
         &self,
@@ -23,8 +23,7 @@ impl Fanout {
     ) -> Result<AlterSpecResponse, Error> {
         let name = &change.group;
         name.parse::<ConsumerGroup>().map_err(|error| Refusal::from(error).to_admin())?;
-        let mut request = ListSpecsRequest::default();
-        request.group.clone_from(name);
+        let request = ListSpecsRequest { group: name.clone(), ..Default::default() };
         let mut catalogs = Vec::new();
         let mut unreachable = Vec::new();
         let mut merged = Catalog::default();
@@ -54,7 +53,7 @@ impl Fanout {
 
         let writes = catalogs.into_iter().map(|(broker, catalog)| Write {
             broker,
-            level: catalog.feature_level,
+
             is_new: false,
             parts: new.parts_newer_than(catalog.groups.get(name).unwrap_or(&defaults)),
         });

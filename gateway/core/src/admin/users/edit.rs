@@ -2,7 +2,7 @@
 
 use proto::{
     acl::{self, InvalidAcl, Pattern},
-    legacy::refusal::Cause,
+    admin::error::Cause,
     users::{Account, Policy, change_user_request::Change},
 };
 
@@ -11,10 +11,19 @@ use proto::{
 pub(super) enum EditError {
     #[error(transparent)]
     Invalid(#[from] InvalidAcl),
-    #[error("{}; updateUser changes it", Cause::UserExists)]
+    #[error("the user exists; updateUser changes it")]
     Exists,
     #[error("no such user")]
     NotFound,
+}
+
+impl EditError {
+    pub(super) fn cause(&self) -> Cause {
+        match self {
+            Self::Exists => Cause::UserExists,
+            Self::Invalid(_) | Self::NotFound => Cause::Unspecified,
+        }
+    }
 }
 
 /// The account after `change`; `None` for no user. Idempotent.
@@ -61,7 +70,7 @@ pub(super) fn edited(
     Ok(Some(after))
 }
 
-/// Earlier releases stored RocketMQ's name of the trace topic untranslated.
+/// A stored record may have RocketMQ's name of the trace topic untranslated.
 fn respelled(mut account: Account) -> Account {
     for policy in &mut account.policies {
         if let Ok(pattern) = policy.resource.parse::<Pattern>() {

@@ -22,7 +22,7 @@ use serde_json::Value;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Fanout,
+    AdminFanout,
     audit::{self, to_json},
     calls,
     fanout::{caller, rejected},
@@ -46,7 +46,7 @@ struct ClusterUsers {
     failures: Vec<String>,
 }
 
-impl Fanout {
+impl AdminFanout {
     async fn read_users(&self, caller: &Caller, name: &str) -> Result<ClusterUsers, Error> {
         let groups = self.groups(caller).await?;
         let clusters: BTreeSet<String> =
@@ -100,8 +100,11 @@ impl Fanout {
             let before = found.records.remove(name).unwrap_or_default();
             // After a conflict, this may be the first attempt's own write.
             audited.old.get_or_insert_with(|| account_json(before.account.as_ref()));
-            let account = edit::edited(before.account.as_ref(), change.clone())
-                .map_err(|error| rejected(format!("user {name}: {error}")))?;
+            let account =
+                edit::edited(before.account.as_ref(), change.clone()).map_err(|error| Error {
+                    cause: error.cause().into(),
+                    ..rejected(format!("user {name}: {error}"))
+                })?;
             if name == access.user()
                 && !account.as_ref().is_some_and(|account| account.super_user && !account.disabled)
             {
@@ -193,7 +196,7 @@ fn authorized<R: Declared>(request: &Request<R>) -> Result<(Caller, Access), Sta
 }
 
 #[tonic::async_trait]
-impl Users for Fanout {
+impl Users for AdminFanout {
     async fn change_user(
         &self,
         request: Request<ChangeUserRequest>,

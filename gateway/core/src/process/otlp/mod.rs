@@ -24,12 +24,10 @@ use tracing::{info, warn};
 use self::convert::attribute;
 use super::blocking::run_blocking;
 
-#[doc(hidden)]
-pub use RenderMetrics as Page;
-pub use push::{Endpoint, PushError};
+pub use push::Endpoint;
 
 /// Minimum time between pushes: each costs as much as a scrape.
-pub const INTERVAL_MIN: Duration = Duration::from_secs(1);
+pub(crate) const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The resource attributes that identify this node's metrics.
 #[derive(Debug, Clone)]

@@ -32,7 +32,6 @@ const SKIPPABLE: u32 = 0x184D_2A50;
 
 /// The format of a compressed body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Compression {
     /// One zlib stream, from a classic producer.
     Zlib,
@@ -84,13 +83,8 @@ impl Compression {
     }
 }
 
-/// Decompresses a body according to the sysFlag of a classic producer. `None` if it is not
-/// compressed, is corrupt, or would exceed [`CLASSIC_BODY_BYTES`].
-pub fn decompress(sys_flag: i32, body: &[u8]) -> Option<Vec<u8>> {
-    Compression::of_sys_flag(sys_flag)?.decompress(body, &mut |_| true)
-}
-
-/// Like [`decompress`], for the GZIP of gRPC producers.
+/// Decompresses the GZIP of a gRPC producer. `None` if it is corrupt, or would exceed
+/// [`CLASSIC_BODY_BYTES`].
 pub fn gunzip(body: &[u8]) -> Option<Vec<u8>> {
     Compression::Gzip.decompress(body, &mut |_| true)
 }

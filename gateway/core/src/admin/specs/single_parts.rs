@@ -1,4 +1,4 @@
-//! The released RPCs that change one part of a specification, as changes of the whole.
+//! The RPCs that change one part of a specification, as changes of the whole.
 
 use proto::{
     admin::{
@@ -14,10 +14,10 @@ use proto::{
 use super::write::Mode;
 use crate::{
     Caller,
-    admin::{Fanout, fanout::rejected},
+    admin::{AdminFanout, fanout::rejected},
 };
 
-impl Fanout {
+impl AdminFanout {
     pub(in crate::admin) async fn put(
         &self,
         caller: &Caller,
@@ -67,14 +67,15 @@ impl Fanout {
         let info = altered.topic_info.unwrap_or_default();
         let mut response = UpdateTopicResponse::default();
         for host in altered.topic.unwrap_or_default().hosts {
-            let mut queues = QueueConfig::default();
-            queues.topic.clone_from(&request.topic);
-            queues.read_queues = host.read_queues();
-            queues.write_queues = host.write_queues();
-            queues.permission = host.permission();
-            queues.version = info.version;
-            queues.broker_name = host.broker_name;
-            response.queues.push(queues);
+            response.queues.push(QueueConfig {
+                topic: request.topic.clone(),
+                read_queues: host.read_queues(),
+                write_queues: host.write_queues(),
+                permission: host.permission(),
+                version: info.version,
+                broker_name: host.broker_name,
+                ..Default::default()
+            });
         }
         response.topic = Some(info);
         Ok(response)
