@@ -17,9 +17,8 @@ use broker::{Server, ServerError, runtime_builder};
 use broker_service::settings::{Args, Command, EffectiveConfig, TracingFormat};
 use clap::Parser;
 use gateway_core::{
-    LogLevel,
-    internal::supervisor::{self, Failure},
-    layers, listener, logging,
+    LogLevel, layers, listener, logging,
+    supervisor::{self, Failure},
 };
 use proto::ErrorChain;
 use raft::{Refusal, Runtimes};
@@ -90,7 +89,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
     let log = logging::start(filter, as_json)
         .context(InvalidSettings(format!("tracing.filter = {filter:?}")))?;
     if !args.print_config {
-        gateway_core::internal::build_info::log_start("broker");
+        gateway_core::build_info::log_start("broker");
     }
     for warning in warnings {
         tracing::warn!("{warning}");
@@ -107,7 +106,7 @@ fn serve(args: &Args) -> anyhow::Result<()> {
     let apply = start_threads("raft-apply", 1)?;
     let runtimes = runtimes.with_apply(apply.handle().clone());
     let send = start_threads("raft-send", 1)?;
-    let runtimes = raft::internal::with_send_runtime(runtimes, send.handle().clone());
+    let runtimes = runtimes.with_send(send.handle().clone());
     let shutdown_requested = Arc::new(AtomicBool::new(false));
     let auto_replaces = effective.auto_replaces();
     let ended = workers.block_on(run(runtimes, effective, log, &shutdown_requested));
@@ -213,7 +212,7 @@ async fn run(
         tracing::info!("shutdown requested during startup");
         return Ok(());
     };
-    if let Err(error) = commitlog::internal::release_program_pages() {
+    if let Err(error) = commitlog::release_program_pages() {
         tracing::debug!(error = %ErrorChain(&error), "the pages that start-up used stay resident");
     }
     let ended = tokio::select! {

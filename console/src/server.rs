@@ -51,20 +51,20 @@ impl Console {
     }
 
     /// Logs the console's URL, and serves until dropped.
-    pub fn serve<L: Local, D: Directory, A: Admin>(
+    pub fn serve<A: Admin>(
         self,
         security: &Security,
-        gateway: &Gateway<L, D>,
+        gateway: &Gateway,
         admin: Arc<Protected<A>>,
         users: Arc<dyn Users>,
-    ) -> impl Future<Output = ()> + Send + use<L, D, A> {
+    ) -> impl Future<Output = ()> + Send + use<A> {
         let gateway = gateway.clone();
         let send = Box::new(move |request| {
             let gateway = gateway.clone();
             Box::pin(async move { gateway.send_message(request).await }) as _
         });
         let transport = security.transport().clone();
-        let nodes = NodeAdmin::with_transport(transport.clone());
+        let nodes = NodeAdmin::new(transport.clone());
         self.run_boxed(security.clone(), Services { admin, users, nodes, send, transport })
     }
 

@@ -10,10 +10,6 @@ use crate::{
     v2::Permission,
 };
 
-/// The feature level from which a broker group has read counts, and knows the consumer groups that
-/// read its topics elsewhere.
-pub const LEVEL: u32 = 6;
-
 /// How long a closed queue still accepts sends. Clients cache a route for 30 s, and may miss a
 /// refresh.
 pub const STALE_ROUTE: Duration = Duration::from_secs(60);
@@ -58,9 +54,6 @@ pub fn is_internal(topic: &Topic) -> bool {
 }
 
 impl TopicOptions {
-    /// The feature level that `local_time_ms` needs.
-    pub const LOCAL_TIME_LEVEL: u32 = 9;
-
     /// These options with those that are present in `changes`. Defaults are left out, so that equal
     /// options have one encoding.
     #[must_use]

@@ -2,9 +2,6 @@
 
 use crate::standby_rpc::Standing;
 
-/// The feature level that every member must support before a standby joins.
-pub const LEVEL: u32 = 9;
-
 /// A failover moves a broker group to a higher multiple of this many terms. At one election a
 /// second, a failover epoch lasts 31 years.
 const TERMS_PER_FAILOVER_EPOCH: u64 = 1_000_000_000;

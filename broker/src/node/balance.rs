@@ -46,7 +46,7 @@ pub(super) async fn run(
     directory: Arc<RemoteDirectory>,
     transport: Transport,
 ) {
-    let nodes = NodeAdmin::with_transport(transport);
+    let nodes = NodeAdmin::new(transport);
     let mut seen = Leaders::default();
     let mut turn_at = Instant::now();
     loop {

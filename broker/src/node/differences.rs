@@ -19,11 +19,7 @@ const FIRST_DELAY: Duration = Duration::from_secs(2);
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until dropped, on every replica. `listener` is the address of its first listener.
-pub(super) async fn run(
-    broker: Arc<Broker>,
-    admin: AdminFanout<Arc<RemoteDirectory>>,
-    listener: SocketAddr,
-) {
+pub(super) async fn run(broker: Arc<Broker>, admin: AdminFanout, listener: SocketAddr) {
     let mut addresses = AddressCheck::new(listener);
     let mut previous = Vec::new();
     sleep(FIRST_DELAY).await;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{FutureExt, future::BoxFuture};
-use gateway_core::internal::{build_info, supervisor::Readiness};
 use gateway_core::{Hops, http_endpoints::HttpEndpoints};
+use gateway_core::{build_info, supervisor::Readiness};
 use proto::ErrorChain;
 use proto::clock::millis;
 use proto::standby::standing_name;
@@ -59,7 +59,7 @@ impl NodeEndpoints {
         };
 
         let group = &self.broker.replica.group;
-        let chunks = raft::internal::received_snapshot_chunks(group);
+        let chunks = group.received_snapshot_chunks();
 
         if group.has_caught_up() && self.has_leader() {
             // It waits for a membership change, which new entries do not bring closer.

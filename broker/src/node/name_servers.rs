@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use gateway_core::RemoteDirectory;
-use gateway_core::internal::set_name_servers;
 use gateway_core::transport::Transport;
 use proto::registry::{SnapshotRequest, registry_client::RegistryClient};
 use proto::{ErrorChain, limits::GRPC_BYTES};
@@ -37,7 +36,7 @@ pub(super) async fn follow(broker: Arc<Broker>, directory: Arc<RemoteDirectory>)
                 "updateBrokerConfig overrides namesrv; put the new list into this node's settings too"
             );
         }
-        set_name_servers(&directory, &addresses);
+        directory.set_name_servers(&addresses);
 
         if changes.changed().await.is_err() {
             return;

@@ -71,14 +71,6 @@ impl Port for SecuredPort {
     fn serve(
         self: Box<Self>,
         calls: Router,
-        stop: BoxFuture<'static, ()>,
-    ) -> BoxFuture<'static, Result<(), TransportError>> {
-        self.serve_with_frames(calls, FrameAcceptor::default(), stop)
-    }
-
-    fn serve_with_frames(
-        self: Box<Self>,
-        calls: Router,
         frames: FrameAcceptor,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), TransportError>> {

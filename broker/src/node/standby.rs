@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gateway_core::auth::Authorizer;
-use gateway_core::internal::{confirm_users, serve_clients};
 use gateway_core::{Gateway, RemoteDirectory};
 use proto::standby_rpc::Standing;
-use raft::internal::join_as_standby;
+use raft::join_as_standby;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
@@ -45,7 +44,7 @@ pub(super) async fn join(
 
 pub(super) struct RegionTask {
     pub(super) broker: Arc<Broker>,
-    pub(super) gateway: Gateway<BrokerAdapter, Arc<RemoteDirectory>>,
+    pub(super) gateway: Gateway,
     pub(super) authorizer: Option<Arc<Authorizer>>,
 }
 
@@ -53,7 +52,7 @@ impl RegionTask {
     /// Turns clients away at once if this node is not active. The task runs until dropped.
     pub(super) fn start(self) -> impl Future<Output = ()> {
         let serves = self.broker.replica.is_active();
-        serve_clients(&self.gateway, serves);
+        self.gateway.serve_clients(serves);
         async move {
             let resuming = self.broker.replica.regions().keep_serving(resume_commands());
             tokio::join!(self.run(serves), resuming);
@@ -78,7 +77,7 @@ impl RegionTask {
             if serves != should_serve {
                 serves = should_serve;
                 info!(serves_clients = serves, "the active region has changed");
-                serve_clients(&self.gateway, serves);
+                self.gateway.serve_clients(serves);
             }
 
             // 2. Keep ready what a promotion needs: this node's description, and its users.
@@ -108,12 +107,7 @@ impl RegionTask {
         {
             let records = replica.view.users();
             if !records.is_empty() {
-                confirm_users(
-                    users,
-                    replica.name(),
-                    &replica.effective_config().config.cluster,
-                    records,
-                );
+                users.confirm(replica.name(), &replica.effective_config().config.cluster, records);
             }
         }
     }

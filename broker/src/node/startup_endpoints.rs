@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use gateway_core::http_endpoints::HttpEndpoints;
-use gateway_core::internal::{build_info, supervisor::Readiness};
+use gateway_core::{build_info, supervisor::Readiness};
 use raft::Startup;
 use serde_json::json;
 

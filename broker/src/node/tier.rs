@@ -28,7 +28,7 @@ const MAX_BACKOFF: Duration = Duration::from_mins(10);
 /// then the followers have noticed an outage that affects them too.
 const HANDOVER_AFTER: Duration = Duration::from_secs(25);
 
-type Peers = AdminFanout<Arc<RemoteDirectory>>;
+type Peers = AdminFanout;
 
 /// `None` without `tier.url`. Its threads end with `tasks`.
 pub(super) async fn open(

@@ -22,5 +22,5 @@ pub(super) fn follow(file: PathBuf) -> impl Future<Output = ()> {
 fn apply(file: &Path) {
     let text = std::fs::read_to_string(file).expect("the file of fault.time_shift is readable");
     let seconds = text.trim().parse().expect("the file of fault.time_shift holds seconds");
-    raft::internal::shift_log_time(Duration::from_secs(seconds));
+    raft::LogClock::shift(Duration::from_secs(seconds));
 }

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use gateway_core::http_endpoints::HttpEndpoints;
-use gateway_core::internal::{is_known_leaderless, release_clients};
 use gateway_core::{Directory, Gateway, RemoteDirectory};
 use proto::BrokerName;
 use tokio::net::TcpStream;
@@ -18,7 +17,6 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::endpoints::NodeEndpoints;
-use crate::api::adapter::BrokerAdapter;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than an election with the default timeouts, and than a balancer takes to notice.
@@ -38,7 +36,8 @@ pub(super) struct ThisNode {
 pub(super) async fn run(
     node: ThisNode,
     endpoints: Arc<NodeEndpoints>,
-    gateway: Gateway<BrokerAdapter, Arc<RemoteDirectory>>,
+    gateway: Gateway,
+    directory: Arc<RemoteDirectory>,
 ) {
     let mut last_ready = None;
     let mut next_check = Instant::now();
@@ -50,12 +49,12 @@ pub(super) async fn run(
             }
             (Some(reason), Some(last_ready)) if next_check <= Instant::now() => {
                 next_check = Instant::now() + RELEASE_AFTER;
-                if !is_group_down(gateway.directory(), &node, last_ready.elapsed()).await {
+                if !is_group_down(&directory, &node, last_ready.elapsed()).await {
                     warn!(
                         reason,
                         "not ready; closing client connections, so that clients find another replica"
                     );
-                    release_clients(&gateway);
+                    gateway.release_clients();
                 }
             }
             (Some(_), _) => {}
@@ -66,7 +65,7 @@ pub(super) async fn run(
 
 /// Whether no replica can serve, so that clients gain nothing by leaving. False if that is unknown.
 async fn is_group_down(directory: &RemoteDirectory, node: &ThisNode, unready: Duration) -> bool {
-    if is_known_leaderless(directory, &node.group) {
+    if directory.is_known_leaderless(&node.group) {
         return true;
     }
     let Some(view) = directory.group(&node.group) else { return false };

@@ -13,7 +13,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use jepsen::history::{Call, Entry, Message, Response};
 use proto::standby_rpc::{PromoteRequest, SwitchRequest};
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
-use raft::internal::Regions;
+use raft::Regions;
 use raft::{Change, ChangeError, Group, ProposeError};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use futures::future::{FutureExt as _, pending};
 use gateway_core::Directory as _;
+use gateway_core::transport::Transport;
 use namesrv::grpc::RegistryService;
-use namesrv::internal::StandbyService;
+use namesrv::grpc::StandbyService;
 use namesrv::state::State;
 use parking_lot::{Mutex, MutexGuard};
 use proto::registry::registry_server::RegistryServer;
@@ -51,7 +52,8 @@ impl NameServers {
         let state = Arc::new(State::new(rand::random()));
         self.running().insert(name, state.clone());
         let port = listen(PORT).await?;
-        let registry = Arc::new(RegistryService::new(state.clone(), Arc::default()));
+        let registry =
+            Arc::new(RegistryService::new(state.clone(), Arc::default(), Transport::default()));
         let standbys = StandbyRegistryServer::new(StandbyService(registry.clone()));
         let router =
             Server::builder().add_service(RegistryServer::from_arc(registry)).add_service(standbys);

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_state::machine::{Machine, Outcome};
-use raft::internal::Sends;
+use raft::Sends;
 use raft::{Applied, ApplyError, Checkpoint, Entry, LogOffset, Payload, Scrub, StateMachine};
 
 use crate::journal::fingerprint;

@@ -113,12 +113,8 @@ impl Platform for SimPlatform {
         }))
     }
 
-    /// Every third node leads over gRPC alone, as an older release does.
     fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
         Box::pin(async move {
-            if self.hardware.number().is_multiple_of(3) {
-                return Err(ErrorKind::Unsupported.into());
-            }
             Ok(Box::new(connect(&self.cuts, self.hardware.number(), addr).await?)
                 as Box<dyn Connection>)
         })
@@ -161,14 +157,6 @@ struct Bound(TcpListener);
 
 impl Port for Bound {
     fn serve(
-        self: Box<Self>,
-        router: Router,
-        stop: BoxFuture<'static, ()>,
-    ) -> BoxFuture<'static, Result<(), TransportError>> {
-        self.serve_with_frames(router, FrameAcceptor::default(), stop)
-    }
-
-    fn serve_with_frames(
         self: Box<Self>,
         router: Router,
         frames: FrameAcceptor,

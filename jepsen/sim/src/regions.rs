@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use proto::standby::epoch_of;
 use proto::standby_rpc::Standing;
-use raft::internal::Regions;
+use raft::Regions;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;

@@ -8,7 +8,7 @@ use broker_state::machine::Digest;
 use commitlog::{Kind, Reader};
 use parking_lot::{Mutex, MutexGuard};
 use proto::standby::epoch_of;
-use raft::internal::Regions;
+use raft::Regions;
 use raft::{LogId, LogIndex, Refusal, Term};
 
 use crate::journal::{Journal, fingerprint};

@@ -14,7 +14,7 @@ use broker_service::{
 };
 use broker_state::machine::{Machine, Outcome, base::level};
 use futures::future::pending;
-use raft::internal::join_as_standby;
+use raft::join_as_standby;
 use raft::{Config, Group, NodeId, Secret};
 use tokio::sync::watch;
 use tokio::task::JoinSet;

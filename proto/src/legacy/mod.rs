@@ -5,5 +5,4 @@
 
 mod delivery_report;
 pub mod raft_metadata;
-pub mod refusal;
 pub mod registration;

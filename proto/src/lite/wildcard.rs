@@ -1,5 +1,5 @@
 //! `lite.sub.wildcard`: the attribute of a consumer group that reads every lite topic of its parent.
-//! The released [`GroupAttributes`] can gain no field for it.
+//! It is stored beside the [`GroupAttributes`], whose layout is fixed.
 
 use super::attributes::{
     AttributeMap, BIND_TOPIC, CLIENT_QUOTA, GroupAttributes, InvalidAttribute, MODEL,
@@ -14,7 +14,7 @@ const MAX_VALUE_BYTES: usize = 64;
 /// All attributes of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllGroupAttributes {
-    pub released: GroupAttributes,
+    pub base: GroupAttributes,
     /// As in RocketMQ, only its presence has an effect. The value is kept for listings.
     pub wildcard: Option<String>,
 }
@@ -40,7 +40,7 @@ impl AllGroupAttributes {
         }
 
         match GroupAttributes::parse(&others) {
-            Ok(released) => Ok(Self { released, wildcard }),
+            Ok(base) => Ok(Self { base, wildcard }),
             Err(InvalidAttribute::Unknown { name, .. }) => {
                 Err(InvalidAttribute::Unknown { name, known: Self::NAMES })
             }
@@ -50,7 +50,7 @@ impl AllGroupAttributes {
 
     #[must_use]
     pub fn to_map(&self) -> AttributeMap {
-        let mut map = self.released.to_map();
+        let mut map = self.base.to_map();
         map.extend(self.wildcard.clone().map(|value| (WILDCARD.to_owned(), value)));
         map
     }
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn every_released_attribute_is_known() {
+    fn every_base_attribute_is_known() {
         assert!(GroupAttributes::NAMES.iter().all(|name| AllGroupAttributes::NAMES.contains(name)));
     }
 }

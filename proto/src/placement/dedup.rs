@@ -15,8 +15,6 @@ use crate::{
     tag_hash,
 };
 
-/// The feature level from which keys are exact, and a topic can refuse conflicts.
-pub const EXACT_KEYS_LEVEL: u32 = 10;
 pub const DEFAULT_WINDOW_MS: u64 = 10 * 60 * 1000;
 /// At about 5 bytes of memory each.
 pub const DEFAULT_MAX_KEYS: u64 = 100_000_000;

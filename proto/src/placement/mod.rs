@@ -17,8 +17,8 @@ mod table;
 mod tests;
 
 pub use self::{
-    dedup::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, EXACT_KEYS_LEVEL, Identity},
+    dedup::{DEFAULT_MAX_KEYS, DEFAULT_WINDOW_MS, DedupRule, Identity},
     digests::Digests,
     history::{Arrival, MAX_EPOCHS},
-    table::{LEVEL, MAX_QUEUES, writable},
+    table::{MAX_QUEUES, writable},
 };

@@ -8,8 +8,6 @@ use crate::{
     admin::{FormerQueues, KeyPlacement, KeyRanges, Placement},
 };
 
-/// The feature level from which a broker group hands keys over, and deduplicates by key.
-pub const LEVEL: u32 = 9;
 /// The most writable queues of a topic whose keys are placed by ranges.
 pub const MAX_QUEUES: u32 = 8192;
 /// A placement that would have more ranges starts over, which moves most keys.

@@ -5,11 +5,6 @@ use std::collections::BTreeMap;
 use super::{group::StoredGroup, topic::StoredTopic};
 use crate::admin::{LimitedKind, Quota, SpecListing, SpecParts};
 
-/// The feature level from which a broker group stores several parts with one command.
-pub const LEVEL: u32 = 9;
-/// The feature level from which a broker group records lifted quotas.
-pub const CATCH_UP_LEVEL: u32 = 10;
-
 /// The topics and consumer groups of a listing, by name.
 #[derive(Debug, Clone, Default)]
 pub struct Catalog {

@@ -26,7 +26,7 @@ pub use self::{
     changes::{group_change, table_change},
     differences::{differences, group_settings, topic_settings},
     group::{DEFAULT_ATTEMPTS, DEFAULT_BACKOFF_MS, InvalidSpec, POP, PULL, StoredGroup},
-    listing::{CATCH_UP_LEVEL, Catalog, LEVEL},
+    listing::Catalog,
     topic::{StoredTopic, attribute_changes, changed_attributes, explicit, validate_topic},
     values::{FOREVER, format_duration, permission_word, type_names},
 };

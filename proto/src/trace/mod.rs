@@ -35,9 +35,6 @@ use crate::{
     admin::{TopicOptions, TopicSpec},
 };
 
-/// The feature level from which a topic can be traced.
-pub const LEVEL: u32 = 10;
-
 /// The stored name of the trace topic. Classic clients call it `RMQ_SYS_TRACE_TOPIC`.
 pub const TOPIC: &str = "RMQ_TRACE_TOPIC";
 

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use broker_service::{service_compat::config::Config, settings::EffectiveConfig};
+use broker_service::settings::{Config, EffectiveConfig};
 use tests::binaries::{self, repository};
 
 const CONFIGURATION: &str = "docs/operations/configuration.md";
@@ -130,7 +130,7 @@ fn settings(binary: &str, arguments: &[&str], live: &[&str]) -> String {
 #[test]
 fn the_configuration_reference_is_current() {
     let required = ["--broker-name", "a", "--node-id", "7", "--raft-peers", "7=127.0.0.1:40911"];
-    let entries = EffectiveConfig::new(Config::dev().into()).entries(&BTreeMap::new());
+    let entries = EffectiveConfig::from(Config::dev()).entries(&BTreeMap::new());
     let live: Vec<&str> = entries.iter().filter(|it| it.live).map(|it| it.key).collect();
     let broker = settings("broker", &required, &live);
     let current = [CONFIGURATION_HEAD, &broker, &settings("namesrv", &[], &[])].concat();

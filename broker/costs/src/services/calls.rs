@@ -1,6 +1,6 @@
 //! A call of any admin RPC, generated from `admin.proto`.
 
-use gateway_core::internal::AdminRequest as _;
+use gateway_core::admin::AdminRequest as _;
 use proto::admin::{self, admin_client::AdminClient};
 use tonic::transport::Channel;
 

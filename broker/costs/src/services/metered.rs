@@ -109,7 +109,7 @@ impl MeteredBroker {
             }
         }
 
-        let directory = self.server.node.gateway.directory();
+        let directory = &self.server.node.directory;
         let topic = topic.parse().unwrap();
         let broker = self.server.broker();
         tests::eventually("the route is published and the tier is open", TIMEOUT, async || {

@@ -67,10 +67,6 @@ impl Local for BrokerAdapter {
         Some(self.broker.name())
     }
 
-    fn capacity(&self) -> Option<Arc<Capacity>> {
-        Some(Arc::clone(&self.broker.replica.capacity))
-    }
-
     async fn send_message(
         &self,
         caller: &Caller,
@@ -214,14 +210,6 @@ impl Local for BrokerAdapter {
         &self,
         caller: &Caller,
         request: classic::Request,
-    ) -> Result<classic::Response, LeaderError> {
-        self.run_classic(caller, request, Reader::default()).await
-    }
-
-    async fn classic_as_reader(
-        &self,
-        caller: &Caller,
-        request: classic::Request,
         reader: Reader,
     ) -> Result<classic::Response, LeaderError> {
         // A poll of this node's own client has its share already.
@@ -261,10 +249,6 @@ impl Local for BrokerAdapter {
 
     fn defer_commit(&self, request: &ClassicPull, offset: QueueOffset) -> bool {
         self.broker.offsets.defer_commit(&request.group, &request.queue, offset, &request.reader)
-    }
-
-    fn topic_id(&self, topic: &Topic) -> Option<u32> {
-        self.broker.view().read(|state| state.topic_id_in_tickets(topic))
     }
 
     async fn report_pulls(&self, deadline: Instant) {

@@ -125,7 +125,7 @@ pub(super) async fn store_round(
         }
         result.batches.push(finished.unwrap_or_default());
     }
-    result.has_many_sends = raft::internal::has_many_sends(&broker.replica.group);
+    result.has_many_sends = broker.replica.group.has_many_sends();
     result
 }
 

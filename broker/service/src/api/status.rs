@@ -124,6 +124,7 @@ fn code(error: &Error) -> Code {
         Error::Lite(LiteError::Attribute(_))
         | Error::BadSetting { .. }
         | Error::TooManyQueuesToScan
+        | Error::TierNotSet
         | Error::LiveSetting { .. } => Code::BadRequest,
         Error::Overloaded(_) | Error::QuotaExceeded(_) => Code::TooManyRequests,
         Error::NotLeader { .. }

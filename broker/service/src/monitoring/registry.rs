@@ -249,7 +249,7 @@ impl Metrics {
 
     pub fn with_detail(base: NodeLabels, detail: Detail) -> Self {
         let mut registry = base.prefixed("raftmq");
-        gateway_core::internal::build_info::register_metric(&mut registry);
+        gateway_core::build_info::register_metric(&mut registry);
         let calls = Family::default();
         registry.register("calls", "RPCs completed, by RocketMQ status code", calls.clone());
         let seconds: Seconds = Family::new_with_constructor(latency_buckets);
@@ -543,7 +543,7 @@ impl Metrics {
         Arc::clone(metrics)
     }
 
-    pub fn request_latencies(&self) -> Arc<gateway_core::internal::RequestLatencies> {
+    pub fn request_latencies(&self) -> Arc<gateway_core::remoting::RequestLatencies> {
         Arc::clone(&self.rocketmq.request_latencies)
     }
 

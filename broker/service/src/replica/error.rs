@@ -157,6 +157,8 @@ pub enum Error {
     /// A scan names no queue, and its topic has too many.
     #[error("queue: is required for a topic with more than 4,096 queues or lite topics")]
     TooManyQueuesToScan,
+    #[error("tier.url is not set on the leader")]
+    TierNotSet,
     /// An invalid change of a setting at run time.
     #[error("{why}")]
     LiveSetting {
@@ -341,6 +343,7 @@ impl Error {
             | Error::KeyConflict { .. }
             | Error::BadSetting { .. }
             | Error::TooManyQueuesToScan
+            | Error::TierNotSet
             | Error::LiveSetting { .. } => ErrorOutcome::Rejected,
             Error::Overloaded(_)
             | Error::PlacedElsewhere(_)
@@ -362,6 +365,7 @@ impl Error {
         match self {
             Error::TopicNotFound(_) => Cause::TopicNotFound,
             Error::TooManyQueuesToScan => Cause::TooManyQueuesToScan,
+            Error::TierNotSet => Cause::TierNotSet,
             Error::Tier(_) | Error::NotCached(_) => Cause::TieredStorage,
             _ => Cause::Unspecified,
         }

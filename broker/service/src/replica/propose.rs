@@ -99,7 +99,7 @@ async fn propose_sends(
     let tag = parts[0][usize::from(matches!(parts[0][0], PlacedSend::TAG | KeyedSend::TAG))];
     fault.before(tag).await;
     let deadline = proposal_deadline(deadline);
-    let outcome = raft::internal::propose_sends(group, parts, sends, deadline).await?;
+    let outcome = group.propose_sends(parts, sends, deadline).await?;
     fault.after(tag).await;
     match outcome {
         Outcome::Rejected(rejection) => Err(rejection.into()),

@@ -1,7 +1,7 @@
 //! This replica's place in the two regions of its broker group.
 
 use proto::standby_rpc::{GetStatusResponse, Standing};
-use raft::internal::Regions;
+use raft::Regions;
 
 use super::Replica;
 use crate::machine::State;

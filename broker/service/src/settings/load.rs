@@ -6,8 +6,8 @@ use std::{
 };
 
 use gateway_core::{
-    internal::memory,
     layers::{Assignment, LayerError, Layers, Properties, assignments},
+    memory,
     remoting::VIP_KEY,
     server_config::ServerConfig,
 };

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, fmt::Debug, time::Duration};
 use gateway_core::{layers::text, server_config::ServerConfig};
 use humantime_serde::re::humantime::format_duration;
 use proto::units::format_size;
-use raftmq_backup::{StoreUrl, internal::canonical_url};
+use raftmq_backup::StoreUrl;
 
 use super::Config;
 
@@ -87,7 +87,7 @@ fn duration(value: Duration) -> String {
 }
 
 fn url(value: Option<&StoreUrl>) -> String {
-    value.map(canonical_url).unwrap_or_default()
+    value.map(raftmq_backup::StoreUrl::canonical).unwrap_or_default()
 }
 
 /// The name of an enum's variant.

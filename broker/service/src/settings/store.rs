@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use gateway_core::internal::memory::fit_cache;
+use gateway_core::memory::fit_cache;
 
 use crate::store::RocksConfig;
 

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use futures::{StreamExt, stream};
 use proto::Timestamp;
-use raft::internal::StoredRegions;
+use raft::StoredRegions;
 use raftmq_backup::Error;
 use tokio::time::timeout;
 

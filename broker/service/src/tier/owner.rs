@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::Timestamp;
-use raftmq_backup::{Store, internal::put_standard};
+use raftmq_backup::Store;
 use serde::{Deserialize, Serialize};
 
 use super::name::{directory_name, parse_directory};
@@ -104,7 +104,7 @@ impl Tier {
     pub(super) async fn put_marker(&self, name: &str, data: Bytes) -> Result<(), TierError> {
         let store = self.store.clone();
         gateway_core::run_blocking(move || store.create_private()).await?;
-        Ok(self.counted(put_standard(&self.store, name, data).await)?)
+        Ok(self.counted(self.store.put_standard(name, data).await)?)
     }
 
     /// Fails if another running broker group reads an inherited directory, or if the owner of one

@@ -31,7 +31,7 @@ const PERIOD: Duration = Duration::from_hours(24);
 
 /// Calls the leaders of all broker groups as an operator.
 pub(crate) struct Operator {
-    pub(crate) admin: AdminFanout<Arc<RemoteDirectory>>,
+    pub(crate) admin: AdminFanout,
     /// The content of `admin.secret_file`.
     pub(crate) secret: Option<OperatorSecret>,
 }

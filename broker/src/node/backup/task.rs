@@ -54,13 +54,13 @@ pub(crate) async fn flush(broker: &Broker) {
 
 async fn follow_role(broker: Arc<Broker>, store: Store, metrics: Arc<BackupMetrics>) {
     let config = &broker.replica.effective_config().config;
-    let schedule = Schedule::new(
-        config.backup.interval,
-        config.backup.snapshot_interval,
+    let schedule = Schedule {
+        interval: config.backup.interval,
+        snapshot_interval: config.backup.snapshot_interval,
         // `Leader::retention_time` subtracts backup.keep, which can change during a term.
-        Duration::ZERO,
-        config.raft.snapshot_rate.0,
-    );
+        keep: Duration::ZERO,
+        rate: config.raft.snapshot_rate.0,
+    };
     let mut role = broker.role();
     loop {
         let elected = role.wait_for(raft::Role::is_leader).await.map(|role| role.term);

@@ -43,17 +43,13 @@ struct Peer {
 
 struct Task {
     broker: Arc<Broker>,
-    admin: AdminFanout<Arc<RemoteDirectory>>,
+    admin: AdminFanout,
     /// The topics whose shorter retention was reported.
     reported: HashSet<Topic>,
 }
 
 /// Runs until dropped, and works while this node leads.
-pub(crate) async fn run(
-    broker: Arc<Broker>,
-    directory: Arc<RemoteDirectory>,
-    admin: AdminFanout<Arc<RemoteDirectory>>,
-) {
+pub(crate) async fn run(broker: Arc<Broker>, directory: Arc<RemoteDirectory>, admin: AdminFanout) {
     let mut task = Task { broker, admin, reported: HashSet::new() };
     let mut peers = BTreeMap::<BrokerName, Peer>::new();
     loop {

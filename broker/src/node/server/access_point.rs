@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use gateway_core::HandoverClient;
 use gateway_core::directory::RemoteDirectoryConfig;
-use gateway_core::internal::HandoverClient;
 use gateway_core::{Gateway, RemoteDirectory};
 
 use super::environment::Environment;
@@ -19,7 +19,8 @@ use crate::settings::{Config, RouteMode};
 #[derive(Debug)]
 pub(crate) struct AccessPoint {
     pub(super) broker: Arc<Broker>,
-    pub(crate) gateway: Gateway<BrokerAdapter, Arc<RemoteDirectory>>,
+    pub(crate) gateway: Gateway,
+    pub(crate) directory: Arc<RemoteDirectory>,
     pub(crate) endpoints: Arc<NodeEndpoints>,
     pub(super) registration: Registration,
 }
@@ -29,16 +30,12 @@ impl AccessPoint {
         let config = &environment.effective.config;
         let transport = environment.security.transport();
         let broker = Arc::clone(&replica.broker);
-        let start_directory = if config.dev {
-            RemoteDirectory::start_for_dev
-        } else {
-            RemoteDirectory::start_with_transport
-        };
-        let directory = Arc::new(start_directory(
+        let directory = Arc::new(RemoteDirectory::start(
             transport.clone(),
             RemoteDirectoryConfig {
                 name_servers: broker.replica.name_servers.current(),
                 cluster: config.cluster.clone(),
+                needs_registration: config.dev,
             },
         ));
         broker
@@ -51,11 +48,12 @@ impl AccessPoint {
         environment.reloader.broker.get_or_init(|| Arc::downgrade(&broker));
 
         let boot_id = rand::random();
-        let gateway = Gateway::start_secured(
+        let gateway = Gateway::start(
             &environment.security,
             gateway_config(config, environment.advertised().to_owned(), boot_id),
-            BrokerAdapter::new(Arc::clone(&broker)),
-            directory,
+            Arc::clone(&broker.replica.capacity),
+            Arc::new(BrokerAdapter::new(Arc::clone(&broker))),
+            directory.clone(),
         );
         let endpoints = NodeEndpoints::new(Arc::clone(&broker), gateway.hops().clone());
         let registration = Registration {
@@ -67,7 +65,7 @@ impl AccessPoint {
             name_servers: broker.replica.name_servers.current(),
             platform: Arc::clone(&replica.platform),
         };
-        Self { broker, gateway, endpoints, registration }
+        Self { broker, gateway, directory, endpoints, registration }
     }
 }
 

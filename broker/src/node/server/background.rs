@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use gateway_core::SuccessionClient;
 use gateway_core::http_endpoints::HttpEndpoints;
-use gateway_core::internal::SuccessionClient;
 use gateway_core::{AdminFanout, otlp};
 use tokio::task::JoinSet;
 
@@ -52,8 +52,8 @@ pub(super) fn start_cluster_tasks(
     let broker = &node.broker;
     let cluster = &environment.effective.config.cluster;
     let transport = environment.security.transport();
-    let directory = || Arc::clone(node.gateway.directory());
-    let admin = || AdminFanout::with_transport(transport.clone(), directory());
+    let directory = || Arc::clone(&node.directory);
+    let admin = || AdminFanout::new(transport.clone(), directory());
 
     if let Some(authorizer) = environment.security.authorizer() {
         broker.clients.authorizer.get_or_init(|| Arc::clone(authorizer));
@@ -100,7 +100,7 @@ pub(super) fn start_client_tasks(
     let rounds = pull::task::run(Arc::clone(&broker.pull), gateway.read_index_client());
     Task::new("read index", rounds).spawn(tasks);
 
-    let succession = succession::run(Arc::clone(&broker.clients), SuccessionClient::new(gateway));
+    let succession = succession::run(Arc::clone(&broker.clients), gateway.succession_client());
     Task::new("inherited clients", succession).spawn(tasks);
 
     let this_node = unready::ThisNode {
@@ -108,7 +108,12 @@ pub(super) fn start_client_tasks(
         id: registration.node_id,
         name_servers: broker.replica.name_servers.subscribe(),
     };
-    let readiness = unready::run(this_node, Arc::clone(endpoints), gateway.clone());
+    let readiness = unready::run(
+        this_node,
+        Arc::clone(endpoints),
+        gateway.clone(),
+        Arc::clone(&node.directory),
+    );
     Task::new("readiness", readiness).spawn(tasks);
 
     let regions = standby::RegionTask {

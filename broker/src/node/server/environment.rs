@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt;
 use gateway_core::http_endpoints::{self, HttpEndpoints};
-use gateway_core::internal::{reload_with_settings, supervisor};
+use gateway_core::supervisor;
 use gateway_core::{Security, SecurityError};
 use proto::operator::OperatorSecret;
 use proto::users::Record;
@@ -56,7 +56,7 @@ impl Environment {
         let reloader = Arc::new(Reloader { effective: effective.clone(), broker: OnceLock::new() });
         let on_hangup = Arc::clone(&reloader);
         let reload_settings = Box::new(move || Arc::clone(&on_hangup).reload().boxed());
-        let reloads = reload_with_settings(transport, reload_settings);
+        let reloads = transport.reload_on_hangup(Some(reload_settings));
         tasks.spawn(reloads.map_err(SecurityError::from)?.boxed());
 
         let progress = Startup::default();
@@ -66,8 +66,7 @@ impl Environment {
         tasks.spawn(supervisor::report_readiness(move || reported.readiness()));
         if let Some(listener) = listeners.metrics.take() {
             let endpoints = Arc::clone(&startup_endpoints) as Arc<dyn HttpEndpoints>;
-            let serving =
-                http_endpoints::serve_with_transport(transport.clone(), listener, endpoints);
+            let serving = http_endpoints::serve(transport.clone(), listener, endpoints);
             tasks.spawn(serving.boxed());
         }
 

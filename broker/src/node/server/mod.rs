@@ -31,7 +31,7 @@ use std::time::Instant;
 
 use futures::{FutureExt, future::BoxFuture};
 use gateway_core::LogLevel;
-use gateway_core::internal::SilentPorts;
+use gateway_core::listener::SilentPorts;
 use proto::wire;
 use raft::Runtimes;
 use tokio::sync::watch;
@@ -120,7 +120,7 @@ impl Server {
         let node = AccessPoint::start(&environment, &replica);
         let broker = &node.broker;
         let name_servers = broker.replica.name_servers.subscribe();
-        let connections = node.gateway.directory().connections();
+        let connections = node.directory.connections();
         let reporters = node.registration.start_reporters(name_servers, connections);
         let leadership =
             tokio::spawn(leadership::follow_leadership(Arc::clone(broker), broker.role()));

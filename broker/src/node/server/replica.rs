@@ -78,7 +78,7 @@ pub(super) async fn start(
     let group = Group::start_on(runtimes, raft_config, machine).await?;
     group.set_auto_replace(auto_replaces);
     if is_standby {
-        raft::internal::Regions::of(&group).assume_standby();
+        raft::Regions::of(&group).assume_standby();
     }
 
     let mut view = View::new(state, group.reader(), group.clock(), signals);

@@ -6,8 +6,7 @@ use futures::FutureExt;
 use gateway_core::http_endpoints::HttpEndpoints;
 use gateway_core::server::Services;
 use gateway_core::{AdminFanout, AdminSwitch, LogLevel, Protected};
-use gateway_remoting::Remoting;
-use gateway_remoting::measure_requests;
+use gateway_remoting::{NodeKind, Remoting};
 use proto::backup_rpc::backup_server::BackupServer;
 use proto::classic::operations_server::OperationsServer;
 use proto::hop_rpc::classic_pulls_server::ClassicPullsServer;
@@ -54,28 +53,28 @@ pub(super) fn serve(
     log: LogLevel,
     tasks: &mut JoinSet<()>,
 ) -> Serving {
-    let AccessPoint { broker, gateway, .. } = node;
+    let AccessPoint { broker, gateway, directory, .. } = node;
     let config = &environment.effective.config;
     let security = &environment.security;
     let flush = match config.flush {
         Flush::Sync => "sync",
         Flush::Async => "async",
     };
-    let directory = gateway.directory();
     let transport = security.transport();
     let admin = LocalAdmin::new(Arc::clone(broker), config.cluster.clone(), flush);
-    let admin = Arc::new(Protected(AdminSwitch::with_transport(
-        transport.clone(),
-        admin,
-        Arc::clone(directory),
-    )));
-    let users = Arc::new(AdminFanout::with_transport(transport.clone(), Arc::clone(directory)));
+    let admin = Arc::new(Protected(AdminSwitch::new(transport.clone(), admin, directory.clone())));
+    let users = Arc::new(AdminFanout::new(transport.clone(), directory.clone()));
     if let Some(console) = listeners.console {
         tasks.spawn(console.serve(security, gateway, Arc::clone(&admin), users.clone()).boxed());
     }
-    let remoting =
-        Remoting::new(config.remoting.clone(), gateway, Arc::clone(&admin), Arc::clone(&users));
-    measure_requests(&remoting, broker.replica.metrics.request_latencies());
+    let kind = NodeKind::Broker { latencies: broker.replica.metrics.request_latencies() };
+    let remoting = Remoting::new(
+        config.remoting.clone(),
+        kind,
+        gateway,
+        Arc::clone(&admin),
+        Arc::clone(&users),
+    );
 
     let succession = SuccessionServer::new(BrokerAdapter::new(Arc::clone(broker)))
         .max_decoding_message_size(GRPC_BYTES);

@@ -11,8 +11,7 @@
 use std::sync::Weak;
 use std::time::{Duration, Instant};
 
-use gateway_core::internal::supervisor::{self, Readiness};
-use gateway_core::internal::{classic_connections, mute_library};
+use gateway_core::supervisor::{self, Readiness};
 use proto::ErrorChain;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until, timeout, timeout_at};
@@ -70,7 +69,7 @@ impl Server {
                 .await
                 .is_ok();
         if is_forwarding && !is_handover {
-            let is_in_use = || classic_connections(&gateway) > 0;
+            let is_in_use = || gateway.classic_connections() > 0;
             await_route_refresh(&broker, &self.last_led, self.shutdown.route_refresh, is_in_use)
                 .await;
         }
@@ -107,7 +106,7 @@ impl Server {
             supervisor::record_ready_stop();
         }
 
-        mute_library(&self.log, raft::internal::CONSENSUS_LIBRARY);
+        self.log.mute_library(raft::CONSENSUS_LIBRARY);
         if timeout(LOG_CLOSE_TIMEOUT, broker.replica.group.shutdown()).await.is_err() {
             warn!(waited = ?LOG_CLOSE_TIMEOUT, "the log did not close in time; the next start checks it");
         }

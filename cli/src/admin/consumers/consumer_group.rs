@@ -87,7 +87,7 @@ impl Update {
             })),
         });
         let attributes = AllGroupAttributes::parse(&spec.attributes)?;
-        let order = match attributes.released.bind_topic {
+        let order = match attributes.base.bind_topic {
             Some(topic) if attributes.wildcard.is_some() => format!("all lite topics of {topic}"),
             Some(topic) => format!("the lite topics of {topic}"),
             None => if spec.fifo() { "in order" } else { "concurrently" }.to_owned(),

@@ -315,7 +315,7 @@ async fn bound_group(call: &mut Call, operation: &'static str) -> Result<BoundGr
     let values =
         admin!(call, admin.list_attributes, request).attributes.pop().unwrap_or_default().values;
     let attributes = AllGroupAttributes::parse(&values).map_err(Rejection::failed)?;
-    if let Some(parent) = attributes.released.bind_topic {
+    if let Some(parent) = attributes.base.bind_topic {
         return Ok(BoundGroup { group, parent, is_wildcard: attributes.wildcard.is_some() });
     }
 
@@ -343,7 +343,7 @@ impl Parents {
             if entry.kind() == LimitedKind::Group {
                 let attributes =
                     AllGroupAttributes::parse(&entry.values).map_err(Rejection::failed)?;
-                if let Some(parent) = attributes.released.bind_topic {
+                if let Some(parent) = attributes.base.bind_topic {
                     parents.groups.entry(parent.to_string()).or_default().insert(entry.name);
                 }
             } else if let Some(minutes) = parents.topics.get_mut(&entry.name) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::standby_rpc::Standing;
-use raft::internal::Regions;
+use raft::Regions;
 
 use super::Checked;
 use super::cluster::Cluster;

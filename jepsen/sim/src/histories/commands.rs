@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::standby_rpc::{PromoteRequest, Standing, SwitchRequest};
 use raft::Group;
-use raft::internal::Regions;
+use raft::Regions;
 use tonic::{Code, Status};
 
 use super::Checked;

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use proto::registry::Member;
 use proto::standby_rpc::{GetStatusResponse, Replica, Standing, View};
-use raft::internal::Regions;
+use raft::Regions;
 use raft::{Group, NodeId, Role};
 use tokio::sync::mpsc::UnboundedSender;
 

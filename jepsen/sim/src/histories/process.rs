@@ -6,8 +6,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::internal::{Regions, join_as_standby};
 use raft::{BootId, Config, Error, Group, NodeId, Role, Secret};
+use raft::{Regions, join_as_standby};
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::{Instant, sleep};
 

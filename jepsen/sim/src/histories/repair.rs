@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::standby_rpc::Standing;
-use raft::internal::Regions;
+use raft::Regions;
 use tonic::Code;
 
 use super::Checked;

@@ -8,7 +8,7 @@ use bytes::{Buf as _, Bytes};
 use prost::Message;
 use proto::standby_rpc::Membership;
 use proto::{Timestamp, raft_rpc};
-use raft::internal::Sends;
+use raft::Sends;
 use raft::{
     Applied, ApplyError, Checkpoint, CheckpointError, Entry, LogId, LogOffset, Payload,
     StateMachine,

@@ -1,6 +1,7 @@
 //! Topic changes on their way to NameServers and to the directories that watch them.
 
 use futures::{StreamExt, stream};
+use gateway_core::transport::Transport;
 use gateway_core::{Directory, RemoteDirectory, directory::RemoteDirectoryConfig};
 use proto::admin::change_request::Change;
 use tests::cluster::CATCH_UP;
@@ -10,10 +11,14 @@ use tests::{Cluster, eventually, mqadmin};
 use super::apply;
 
 fn watch(name_server: String) -> RemoteDirectory {
-    RemoteDirectory::start(RemoteDirectoryConfig {
-        name_servers: vec![name_server],
-        cluster: String::new(),
-    })
+    RemoteDirectory::start(
+        Transport::default(),
+        RemoteDirectoryConfig {
+            needs_registration: false,
+            name_servers: vec![name_server],
+            cluster: String::new(),
+        },
+    )
 }
 
 async fn await_route(directory: &RemoteDirectory, topic: &str, exists: bool) {

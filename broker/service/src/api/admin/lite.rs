@@ -71,8 +71,8 @@ pub(super) fn to_wire(record: AttributeRecord) -> admin::Attributes {
         Attributes::Topic(topic, values) => {
             (LimitedKind::Topic, topic.to_string(), values.to_map())
         }
-        Attributes::Group(group, released) => {
-            let values = AllGroupAttributes { released, wildcard };
+        Attributes::Group(group, base) => {
+            let values = AllGroupAttributes { base, wildcard };
             (LimitedKind::Group, group.to_string(), values.to_map())
         }
     };

@@ -10,7 +10,7 @@ use proto::admin::BrowsedMessage;
 use proto::standby_rpc::{
     Export, LeftBehind, ReadLostMessagesResponse, RecordExportResponse, Standing,
 };
-use raft::internal::LostEntries;
+use raft::LostEntries;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use gateway_core::internal::audit_broker_change;
+use gateway_core::admin::audit_broker_change;
 use gateway_core::run_blocking;
 use proto::standby_rpc::standby_server::Standby;
 use proto::standby_rpc::{

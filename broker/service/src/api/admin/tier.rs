@@ -50,8 +50,5 @@ pub(super) async fn adopt(broker: &Broker) -> Result<AdoptTierObjectsResponse, E
 
 async fn ops(broker: &Broker) -> Result<&TierOps, Error> {
     broker.replica.catch_up(deadline()).await?;
-    broker
-        .tier
-        .as_deref()
-        .ok_or(Error::BadSetting { field: "tier.url", why: "is not set on the leader" })
+    broker.tier.as_deref().ok_or(Error::TierNotSet)
 }

@@ -1,7 +1,7 @@
 //! `broker restore --from-tier`: the commands that rebuild topics from tiered objects alone.
 
 use anyhow::{Result, ensure};
-use gateway_core::internal::REBUILT_VERSION;
+use gateway_core::directory::REBUILT_VERSION;
 use proto::{BrokerName, Timestamp, topic_attributes::MIXED, v2::Permission};
 use raftmq_backup::{Store, StoreUrl, format_time};
 

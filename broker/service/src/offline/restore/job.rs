@@ -10,7 +10,7 @@ use bytes::Bytes;
 use proto::backup as layout;
 use proto::backup_rpc::{File, Manifest};
 use proto::clock::wall_now;
-use raft::internal::{CommandLog, stage_commands};
+use raft::{CommandLog, stage_commands};
 use raft::{LogOffset, RestoreSummary, StagedRestore};
 use raftmq_backup::{
     DownloadOptions, DownloadSize, DownloadTarget, Downloaded, Error, Store, StoreUrl, format_time,

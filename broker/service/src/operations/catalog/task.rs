@@ -34,11 +34,7 @@ struct Notice {
 
 /// Runs until dropped, and works while this node leads. Each notice is sent once: sending it again
 /// would undo a deletion of the consumer group that is still in progress.
-pub async fn run(
-    ops: Arc<CatalogOps>,
-    directory: Arc<RemoteDirectory>,
-    admin: AdminFanout<Arc<RemoteDirectory>>,
-) {
+pub async fn run(ops: Arc<CatalogOps>, directory: Arc<RemoteDirectory>, admin: AdminFanout) {
     let mut sent = HashSet::<Notice>::new();
     let mut topics = ops.view.topics_changed();
     let mut complete_at = None;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use gateway_core::internal::SuccessionClient;
+use gateway_core::SuccessionClient;
 use proto::ErrorChain;
 use proto::clock::millis;
 use proto::hop_rpc::InheritClientsRequest;

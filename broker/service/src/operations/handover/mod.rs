@@ -31,7 +31,7 @@ pub(crate) use keys::{EarlierKey, Elsewhere, PlacedKey};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use gateway_core::internal::HandoverClient;
+use gateway_core::HandoverClient;
 use parking_lot::Mutex;
 use proto::placement_rpc::{GetProgressRequest, Progress, ProgressQuery};
 use proto::{BrokerName, ConsumerGroup, Topic};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use gateway_core::internal::client_reset;
+use gateway_core::remoting::client_reset;
 use proto::classic::push::Content;
 use proto::classic::{Client, Consumer, Frame};
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Topic, remoting};

@@ -6,7 +6,7 @@ use commitlog::position::LogOffset;
 use proto::standby_rpc::Gap;
 use proto::trace;
 use proto::{QueueId, QueueOffset, Timestamp, Topic, TransactionId, queues};
-use raft::internal::LostEntries;
+use raft::LostEntries;
 
 use super::lost_queue::QueueScan;
 use super::query::{MAX_RESULTS, RESPONSE_BYTES};

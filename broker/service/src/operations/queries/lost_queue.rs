@@ -4,7 +4,7 @@ use std::ops::{ControlFlow, Range};
 
 use proto::standby_rpc::Gap;
 use proto::{Filter, QueueId, QueueOffset, TagFilter, Topic};
-use raft::internal::LostEntries;
+use raft::LostEntries;
 
 use super::lost::{Lost, Sink};
 use super::query::RESPONSE_BYTES;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 use proto::{Timestamp, clock::wall_now};
-use raftmq_backup::internal::list_objects;
 use raftmq_backup::{Error, Store, format_time};
 
 use crate::machine::tier::ObjectId;
@@ -68,7 +67,7 @@ pub async fn list(store: &Store) -> Result<Vec<History>, Error> {
         let Some(directory) = parse_directory(&name) else { continue };
         let is_object =
             |(name, _): &(String, u64)| std::future::ready(ObjectName::parse(name).is_some());
-        let mut files = list_objects(store, &name).try_filter(is_object);
+        let mut files = store.list(&name).try_filter(is_object);
         let has_objects = files.try_next().await?.is_some();
         let owner = match owner::read(store, directory).await {
             Ok(owner) => Some(owner),

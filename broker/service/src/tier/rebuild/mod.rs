@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::Topic;
-use raftmq_backup::internal::list_objects;
 use raftmq_backup::{Error, Store};
 
 use super::name::{ObjectName, directory_name};
@@ -48,7 +47,7 @@ pub(crate) async fn rebuild(
     let mut listed = Vec::new();
     for (rank, directory) in history.directories.iter().enumerate() {
         let directory = directory_name(*directory);
-        let mut objects: Vec<_> = list_objects(store, &directory).try_collect().await?;
+        let mut objects: Vec<_> = store.list(&directory).try_collect().await?;
         // Every replica must get the same result.
         objects.sort();
         listed.extend(

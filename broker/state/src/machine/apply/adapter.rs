@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use commitlog::{Bug, position::LogOffset};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use proto::{QueueId, QueueOffset, Timestamp};
-use raft::internal::Sends;
+use raft::Sends;
 use raft::{ApplyError, Checkpoint, CheckpointError, DiskSpaceCheck, Entry, Scrub, StateMachine};
 
 use crate::machine::base::keys::membership;

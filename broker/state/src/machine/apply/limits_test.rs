@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::generator_test::Generator;
 use super::table::{Command, level_of};
-use crate::machine::base::level::LEVEL;
+use crate::machine::base::level::{LEVEL, READ_COUNTS};
 use crate::machine::base::limits::Limits;
 use crate::machine::base::{Digest, Outcome};
 use crate::machine::locks::state::Locks;
@@ -84,7 +84,7 @@ struct Coverage {
 /// Generates a log while applying it, so that most commands refer to things that exist.
 fn generate(random: &mut StdRng, coverage: &mut Coverage, log: &mut Vec<Entry>) -> Vec<Step> {
     let mut state = open(&Arc::new(Memory::new()));
-    let first_level = [1, proto::queues::LEVEL - 1, LEVEL][random.random_range(0..3)];
+    let first_level = [1, READ_COUNTS - 1, LEVEL][random.random_range(0..3)];
     let mut steps = Vec::new();
     let mut stamp = 1_000_000;
     for index in 0..ENTRIES {

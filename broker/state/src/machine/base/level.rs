@@ -23,9 +23,12 @@ pub const LEVEL: u32 = proto::build_info::FEATURE_LEVEL;
 
 /// The level of the oldest release that may be a peer. A leader raises its group to it before it
 /// serves, without waiting for the members' reports.
-pub const FLOOR: u32 = 11;
+pub const FLOOR: u32 = proto::wire::MIN_PEER_LEVEL;
 
 const _: () = assert!(FLOOR <= LEVEL);
+
+/// From this level on, a topic has read counts, and knows the consumer groups that read it.
+pub(crate) const READ_COUNTS: u32 = 6;
 
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
 pub(crate) const SHARED_RECORDS: u32 = 2;

@@ -6,6 +6,7 @@ use super::commands::topics::{PutTopic, TopicConfig};
 use super::topics::TopicState;
 use super::{Catalog, keys};
 use crate::machine::base::keys::next_ids::{self, NextIds};
+use crate::machine::base::level::READ_COUNTS;
 use crate::machine::base::{Core, Outcome, Rejection};
 use crate::store::TopicId;
 
@@ -15,7 +16,7 @@ impl Catalog {
             return Outcome::Rejected(Rejection::TooManyTopics { max: core.limits.topics });
         }
         // Replicas of older releases overlook the queue that a closed topic keeps, and create it.
-        let is_overlooked = core.level < queues::LEVEL
+        let is_overlooked = core.level < READ_COUNTS
             && c.config.queues == 0
             && self.topics.queues() == core.limits.queues;
         if !is_overlooked
@@ -176,7 +177,7 @@ mod tests {
     #[test]
     fn a_closed_topic_counts_against_the_queue_limit() {
         let mut script = Script::with_queues(limits::QUEUES);
-        script.execute(Command::RaiseLevel(RaiseLevel { level: queues::LEVEL }));
+        script.execute(Command::RaiseLevel(RaiseLevel { level: READ_COUNTS }));
         let refused = Outcome::Rejected(Rejection::TooManyQueues { max: limits::QUEUES });
         assert_eq!(script.execute(put_topic("closed", config(0, 1))), refused);
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use commitlog::Bug;
 use commitlog::position::{LogId, LogIndex, LogOffset};
 use proto::Timestamp;
-use raft::internal::{MessageCount, Sends};
+use raft::{MessageCount, Sends};
 
 use crate::machine::base::core::Unflushed;
 use crate::machine::base::keys::membership;

@@ -90,7 +90,7 @@ fn group_command(parts: SpecParts) -> Result<PutSpec, Error> {
     let mut wildcard = None;
     if let Some(wire) = parts.attributes {
         let all = AllGroupAttributes::parse(&wire.values).map_err(LiteError::from)?;
-        put.attributes = Some(Versioned { version: wire.version, value: all.released });
+        put.attributes = Some(Versioned { version: wire.version, value: all.base });
         wildcard = all.wildcard;
     }
     Ok(PutSpec::Group { put, wildcard })
