@@ -128,11 +128,12 @@ pub(crate) struct StandbyReport {
 
 impl Registry {
     /// Records a broker's report.
+    #[cfg(test)]
     pub(crate) fn register(&mut self, now: Instant, report: &RegisterRequest) -> RegisterResponse {
         self.register_since(now, report, None, None)
     }
 
-    /// With a `base`, the report has the topics that changed since that version.
+    /// Records a broker's report. With a `base`, it has the topics that changed since that version.
     pub(crate) fn register_since(
         &mut self,
         now: Instant,

@@ -69,6 +69,7 @@ impl State {
     }
 
     /// See [`Registry::register`].
+    #[cfg(test)]
     pub(crate) fn register(&self, report: &RegisterRequest) -> RegisterResponse {
         self.register_since(report, None, None)
     }
