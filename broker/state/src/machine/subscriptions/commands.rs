@@ -22,7 +22,7 @@ layout!(struct Handle { queue, offset, delivery });
 pub struct Ack {
     pub group: ConsumerGroup,
     pub topic: Topic,
-    /// At most [`Ack::MAX_HANDLES`].
+    /// At most `u16::MAX`.
     pub handles: Vec<Handle>,
 }
 
