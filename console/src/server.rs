@@ -9,7 +9,7 @@ use std::{
 
 use axum::{Router, http::Request};
 use futures::{StreamExt, future::BoxFuture};
-use gateway_core::{Directory, Gateway, Io, Local, Protected, Security, admin::NodeAdmin};
+use gateway_core::{Gateway, Io, Protected, Security, admin::NodeAdmin};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use proto::ErrorChain;

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use gateway_core::{AdminFanout, RemoteDirectory};
+use gateway_core::AdminFanout;
 use proto::admin::{
     DescribeReplicasRequest, ReplicaComparison, ReplicaDifference, admin_server::Admin,
 };

@@ -4,15 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use gateway_core::Gateway;
 use gateway_core::auth::Authorizer;
-use gateway_core::{Gateway, RemoteDirectory};
 use proto::standby_rpc::Standing;
 use raft::join_as_standby;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 use super::server::error::ServerError;
-use crate::api::adapter::BrokerAdapter;
 use crate::api::admin::standby::resume_commands;
 use crate::operations::Broker;
 use crate::settings::Config;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt;
-use gateway_core::{AdminFanout, RemoteDirectory};
+use gateway_core::AdminFanout;
 use proto::admin::{DescribeReplicasRequest, admin_server::Admin};
 use raft::NodeId;
 use rand::seq::IteratorRandom;

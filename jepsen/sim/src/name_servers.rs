@@ -14,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::registry::registry_server::RegistryServer;
 use proto::standby_rpc::standby_registry_server::StandbyRegistryServer;
 use raft::Term;
+use raft::connections::FrameAcceptor;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use tonic::transport::Server;
@@ -58,7 +59,7 @@ impl NameServers {
         let router =
             Server::builder().add_service(RegistryServer::from_arc(registry)).add_service(standbys);
         tokio::select! {
-            served = port.serve(router, pending().boxed()) => Ok(served?),
+            served = port.serve(router, FrameAcceptor::default(), pending().boxed()) => Ok(served?),
             () = state.expire() => Ok(()),
         }
     }

@@ -21,8 +21,6 @@ mod ticket;
 mod version;
 mod wide_ticket;
 
-use std::time::Duration;
-
 pub use self::{
     frame::{Fields, Frame, InvalidFrame, Serialization},
     header::Header,

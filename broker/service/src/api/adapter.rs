@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gateway_core::capacity::Capacity;
 use gateway_core::local::pull::{ClassicPull, LocalPull};
 use gateway_core::{Caller, LeaderError, Local, PullStream, ReceiveStream, TopicRoute};
 use proto::admin::{

@@ -87,7 +87,7 @@ fn duration(value: Duration) -> String {
 }
 
 fn url(value: Option<&StoreUrl>) -> String {
-    value.map(raftmq_backup::StoreUrl::canonical).unwrap_or_default()
+    value.map(StoreUrl::canonical).unwrap_or_default()
 }
 
 /// The name of an enum's variant.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use gateway_core::SuccessionClient;
 use gateway_core::http_endpoints::HttpEndpoints;
 use gateway_core::{AdminFanout, otlp};
 use tokio::task::JoinSet;
@@ -96,7 +95,7 @@ pub(super) fn start_client_tasks(
     node: &AccessPoint,
     tasks: &mut JoinSet<()>,
 ) {
-    let AccessPoint { broker, gateway, endpoints, registration } = node;
+    let AccessPoint { broker, gateway, endpoints, registration, directory } = node;
     let rounds = pull::task::run(Arc::clone(&broker.pull), gateway.read_index_client());
     Task::new("read index", rounds).spawn(tasks);
 
@@ -108,12 +107,8 @@ pub(super) fn start_client_tasks(
         id: registration.node_id,
         name_servers: broker.replica.name_servers.subscribe(),
     };
-    let readiness = unready::run(
-        this_node,
-        Arc::clone(endpoints),
-        gateway.clone(),
-        Arc::clone(&node.directory),
-    );
+    let readiness =
+        unready::run(this_node, Arc::clone(endpoints), gateway.clone(), Arc::clone(directory));
     Task::new("readiness", readiness).spawn(tasks);
 
     let regions = standby::RegionTask {

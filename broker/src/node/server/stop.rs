@@ -42,7 +42,7 @@ impl Server {
     /// Stops gracefully, in the order that the module documentation gives. Every wait has a
     /// timeout.
     pub async fn stop(self) {
-        let AccessPoint { broker, gateway, endpoints, mut registration } = self.node;
+        let AccessPoint { broker, gateway, endpoints, mut registration, .. } = self.node;
         let mut serving = self.serving.task;
         let mut tasks = self._tasks;
         let reporters = self.reporters;

@@ -78,10 +78,10 @@ async fn create_topics(shell: &Shell<'_>) {
         until_ok(shell, line).await;
     }
 
-    let mut options = TopicOptions { order_conf: Some("broker-a:2".into()), ..Default::default() };
+    let options = TopicOptions { order_conf: Some("broker-a:2".into()), ..Default::default() };
     create(shell.0, "conf", options).await;
 
-    let mut queues = StaticQueues { total: 2, logical_ids: vec![0, 1], ..Default::default() };
+    let queues = StaticQueues { total: 2, logical_ids: vec![0, 1], ..Default::default() };
     let options = TopicOptions { static_queues: Some(queues), ..Default::default() };
     create(shell.0, "static", options).await;
 

@@ -1,6 +1,6 @@
 //! Creates topics, and writes their records.
 
-use proto::{QueueId, Topic, queues, remoting::WideTicket};
+use proto::{QueueId, Topic, remoting::WideTicket};
 
 use super::commands::topics::{PutTopic, TopicConfig};
 use super::topics::TopicState;

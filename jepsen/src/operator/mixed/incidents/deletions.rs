@@ -12,7 +12,7 @@ use super::{
     normal_topic, producer, record_unexpected, send,
 };
 use crate::db::{Member, http};
-use crate::operator::history::{Action, Mode, Outcome, Protocol};
+use crate::operator::history::{Action, Mode, Protocol};
 use crate::operator::mixed::Site;
 use crate::operator::mixed::catalog::{DedupKey, Topic, topic};
 use crate::operator::mixed::draft::Kind;
