@@ -58,11 +58,13 @@ pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
     let enabled = !form.has("disabled");
     let fifo = form.has("fifo");
     let max_attempts = form.required::<std::num::NonZeroU32>("max_attempts")?.get();
-    let mut change = GroupSpec::default();
-    change.group.clone_from(&name);
-    change.enabled = (enabled == before.disabled).then_some(enabled);
-    change.fifo = Some(fifo);
-    change.max_attempts = Some(max_attempts);
+    let mut change = GroupSpec {
+        group: name.clone(),
+        enabled: (enabled == before.disabled).then_some(enabled),
+        fifo: Some(fifo),
+        max_attempts: Some(max_attempts),
+        ..Default::default()
+    };
     if form.has("backoff") {
         let step = |text: &String| humantime::parse_duration(text).map(millis);
         let parsed: Result<_, _> = form.list("backoff").iter().map(step).collect();

@@ -159,11 +159,13 @@ pub(super) async fn resolve(ctx: &RequestContext) -> Result<Plan, Problem> {
         _ => return Err(Problem::invalid(tr("outcome: expected commit or rollback"))),
     };
     let title = text(title, &[&id]);
-    let mut read = ReadPendingRequest::default();
-    form.text("topic").clone_into(&mut read.topic);
-    read.broker_name = transaction.broker.to_string();
-    read.transaction_ids = vec![id.clone()];
-    read.max_body_bytes = PREVIEW_BYTES.try_into().expect("it is small");
+    let read = ReadPendingRequest {
+        topic: form.text("topic").to_owned(),
+        broker_name: transaction.broker.to_string(),
+        transaction_ids: vec![id.clone()],
+        max_body_bytes: PREVIEW_BYTES.try_into().expect("it is small"),
+        ..Default::default()
+    };
     let half = pending::read(&ctx.api, read).await.pop().unwrap_or_default();
     let system = half.message.as_ref().and_then(|message| message.system_properties.as_ref());
 

@@ -90,11 +90,13 @@ pub(super) async fn reset(ctx: &RequestContext) -> Result<Plan, Problem> {
 
 /// A sentence about the retries that the reset leaves; empty if there are none.
 async fn pending_retries(api: &Api, group: &str, topic: &str, broker: &str) -> String {
-    let mut request = SkipRetriesRequest::default();
-    group.clone_into(&mut request.group);
-    topic.clone_into(&mut request.topic);
-    broker.clone_into(&mut request.broker_name);
-    request.dry_run = true;
+    let request = SkipRetriesRequest {
+        group: group.to_owned(),
+        topic: topic.to_owned(),
+        broker_name: broker.to_owned(),
+        dry_run: true,
+        ..Default::default()
+    };
     let Ok(response) = api.call(request).await else {
         return tr("They could not be counted. Any that are pending go on.").to_owned();
     };

@@ -83,11 +83,13 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     let create_only = existing.is_none();
     let before = existing.unwrap_or_default();
     let sets_retention = (ms, bytes) != (before.retention_ms, before.retention_bytes);
-    let mut change = TopicSpec::default();
-    change.topic.clone_from(&name);
-    change.accepts.clone_from(&types);
-    change.retention_ms = sets_retention.then_some(ms);
-    change.retention_bytes = sets_retention.then_some(bytes);
+    let mut change = TopicSpec {
+        topic: name.clone(),
+        accepts: types.clone(),
+        retention_ms: sets_retention.then_some(ms),
+        retention_bytes: sets_retention.then_some(bytes),
+        ..Default::default()
+    };
     let hosts =
         if broker_names.is_empty() { all_brokers(ctx).await? } else { broker_names.clone() };
     for broker_name in hosts {
@@ -177,12 +179,14 @@ pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {
 
 pub(super) async fn purge(ctx: &RequestContext) -> Result<Plan, Problem> {
     let name = ctx.params.required::<Topic>("topic")?.to_string();
-    let mut request = PurgeMessagesRequest::default();
-    request.topic.clone_from(&name);
-    request.before_ms = match (ctx.params.time("time")?, ctx.params.has("everything")) {
-        (Some(time), false) => time,
-        (None, true) => wall_now().0,
-        _ => return Err(Problem::invalid(tr("give either a time, or choose all messages"))),
+    let request = PurgeMessagesRequest {
+        topic: name.clone(),
+        before_ms: match (ctx.params.time("time")?, ctx.params.has("everything")) {
+            (Some(time), false) => time,
+            (None, true) => wall_now().0,
+            _ => return Err(Problem::invalid(tr("give either a time, or choose all messages"))),
+        },
+        ..Default::default()
     };
     let mut count = request.clone();
     count.dry_run = true;

@@ -48,18 +48,20 @@ pub(super) async fn browsed_at(
     queue_id: u32,
     offset: u64,
 ) -> Result<Option<BrowsedMessage>, Problem> {
-    let mut request = BrowseMessagesRequest::default();
     let end = MessageCursor {
         broker_name: broker.into(),
         queue_id,
         offset: offset.saturating_add(1),
         ..Default::default()
     };
-    request.topic = topic.into();
-    request.broker_name = broker.into();
-    request.queue_id = Some(queue_id);
-    request.before = Some(end);
-    request.max = 1;
+    let request = BrowseMessagesRequest {
+        topic: topic.into(),
+        broker_name: broker.into(),
+        queue_id: Some(queue_id),
+        before: Some(end),
+        max: 1,
+        ..Default::default()
+    };
     let found = api.call(request).await?.messages.pop();
     Ok(found
         .filter(|browsed| browsed.stored.as_ref().is_some_and(|stored| stored.offset == offset)))

@@ -22,10 +22,11 @@ pub(super) struct Timeline {
 impl Timeline {
     /// Of the messages with this id, or else with this key.
     pub(super) async fn read(api: &Api, topic: &str, id: &str, key: &str) -> Self {
-        let mut request = QueryTracesRequest::default();
-        topic.clone_into(&mut request.topic);
-        id.clone_into(&mut request.message_id);
-        key.clone_into(&mut request.key);
+        let request = QueryTracesRequest {
+            topic: topic.to_owned(),
+            message_id: id.to_owned(),
+            key: key.to_owned(),
+        };
 
         let permission = Permission::topic(topic, Actions::GET);
         let (found, coverage) = api.read_optional(&permission, request).await;

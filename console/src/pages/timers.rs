@@ -19,9 +19,11 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
     let stretches = ctx.or_report(read(&ctx).await);
     let ctx = &ctx;
     let brokers = stretches.iter().map(|stretch| async move {
-        let mut request = ReadPendingRequest::default();
-        ctx.params.text("topic").clone_into(&mut request.topic);
-        request.broker_name.clone_from(&stretch.broker_name);
+        let mut request = ReadPendingRequest {
+            topic: ctx.params.text("topic").to_owned(),
+            broker_name: stretch.broker_name.clone(),
+            ..Default::default()
+        };
         let place = |timer: &Timer| TimerPlace { due_ms: timer.due_ms, number: timer.number };
         request.timers = stretch.timers.iter().map(place).collect();
         let messages = pending::read(&ctx.api, request).await;

@@ -86,7 +86,7 @@ fn retry_row(track: &RetryTrack) -> Value {
         retry_track::State::Retrying => msgid("retrying"),
         retry_track::State::DeadLettered => msgid("dead-lettered"),
         retry_track::State::Resent => msgid("resent"),
-        _ => msgid("unknown"),
+        retry_track::State::Unknown => msgid("unknown"),
     };
     context! {
         state,

@@ -42,8 +42,10 @@ pub(super) async fn record_counts(cluster: &Cluster, recorder: &Recorder) {
 }
 
 async fn offloaded_messages(cluster: &Cluster, node: &Member) -> Option<u64> {
-    let mut request = admin::TierStatusRequest::default();
-    cluster.broker_name().clone_into(&mut request.broker_name);
+    let request = admin::TierStatusRequest {
+        broker_name: cluster.broker_name().to_owned(),
+        ..Default::default()
+    };
     let mut admin = cluster.rpc(node).signed_admin();
     let status = timeout(REQUEST_TIMEOUT, admin.tier_status(request)).await.ok()?.ok()?;
     Some(status.get_ref().topics.iter().map(|topic| topic.offloaded_messages).sum())

@@ -220,9 +220,11 @@ pub(super) fn status(shared: &Shared) -> GetStatusResponse {
         standby.loss = counted_loss(shared, &standby).or(reported);
         standby
     };
-    let mut status = GetStatusResponse::default();
-    status.broker_name.clone_from(&shared.local.broker_name);
-    status.standbys = view.standbys.iter().map(describe).collect();
+    let mut status = GetStatusResponse {
+        broker_name: shared.local.broker_name.clone(),
+        standbys: view.standbys.iter().map(describe).collect(),
+        ..Default::default()
+    };
     // A failover needs the standby that it picks, so those that respond come first.
     let best = status.standbys.iter().max_by_key(|standby| {
         let loss =

@@ -92,8 +92,7 @@ pub enum TracingFormat {
 impl Config {
     /// The `--dev` preset: a self-contained single-node group.
     pub fn dev() -> Self {
-        let mut remoting = RemotingConfig::default();
-        remoting.vip = true;
+        let remoting = RemotingConfig { vip: true, ..Default::default() };
         Config {
             dev: true,
             console: raftmq_console::DEV_ADDRESS.into(),

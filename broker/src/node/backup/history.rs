@@ -130,8 +130,10 @@ fn undelete(
     name.parse::<Topic>().ok().filter(|topic| !queues::is_internal(topic))?;
     let current = |host: &str| versions.get(&(name.as_str(), host)).copied();
     let is_missing = newest.placement.iter().any(|host| current(&host.broker_name).is_none());
-    let mut update = UpdateTopicRequest::default();
-    update.topic.clone_from(name);
-    update.broker_names = vec![own.to_owned()];
+    let update = UpdateTopicRequest {
+        topic: name.clone(),
+        broker_names: vec![own.to_owned()],
+        ..Default::default()
+    };
     (is_missing && current(own) == Some(newest.version)).then_some(update)
 }

@@ -11,8 +11,7 @@ use crate::{admin::session::Session, failure::Failure};
 
 /// The options of one group, or of all if `group` is empty.
 pub(crate) async fn list(session: &Session, group: &str) -> Result<Vec<GroupOptions>, Failure> {
-    let mut request = ListGroupOptionsRequest::default();
-    group.clone_into(&mut request.group);
+    let request = ListGroupOptionsRequest { group: group.to_owned() };
     let listed = session.call(request, |mut c, r| async move { c.list_group_options(r).await });
     let listed = listed.await?;
     Failure::of(listed.error)?;

@@ -110,12 +110,11 @@ async fn read(
     query.topic.clone_from(&queue.topic);
     query.broker_name.clone_from(&queue.broker_name);
     query.queue_id = Some(queue.queue_id);
-    query.before = queue.committed_offset.checked_sub(1).map(|offset| {
-        let mut cursor = MessageCursor::default();
-        cursor.broker_name.clone_from(&queue.broker_name);
-        cursor.queue_id = queue.queue_id;
-        cursor.offset = offset;
-        cursor
+    query.before = queue.committed_offset.checked_sub(1).map(|offset| MessageCursor {
+        broker_name: queue.broker_name.clone(),
+        queue_id: queue.queue_id,
+        offset,
+        ..Default::default()
     });
     let mut messages = Vec::new();
     while *budget > 0 {

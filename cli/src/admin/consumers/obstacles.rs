@@ -163,7 +163,7 @@ fn explain(group: &ConsumerGroup, obstacle: &Obstacle) -> (String, String) {
             "none, if the consumer goes on by itself; otherwise restart it without its stored offsets"
                 .to_owned(),
         ),
-        _ => (
+        Kind::Unspecified => (
             "an obstacle that this mqadmin does not know".to_owned(),
             "use the mqadmin of the brokers' release".to_owned(),
         ),

@@ -46,11 +46,13 @@ impl Retries<'_> {
     }
 
     async fn search(&self, dry_run: bool, further_pages: usize) -> Result<Found, Failure> {
-        let mut request = SkipRetriesRequest::default();
-        request.group.clone_from(&self.reset.group);
-        request.topic.clone_from(&self.reset.topic);
-        request.broker_name.clone_from(&self.reset.broker_name);
-        request.dry_run = dry_run;
+        let request = SkipRetriesRequest {
+            group: self.reset.group.clone(),
+            topic: self.reset.topic.clone(),
+            broker_name: self.reset.broker_name.clone(),
+            dry_run,
+            ..Default::default()
+        };
 
         let counter =
             progress::counter(if dry_run { "retries counted" } else { "retries skipped" });

@@ -303,14 +303,16 @@ impl Print {
         request: &QueryMessagesRequest,
     ) -> Result<QueryMessagesResponse, Failure> {
         let max = if request.max == 0 { BROKER_LIMIT } else { request.max } as usize;
-        let mut query = BrowseMessagesRequest::default();
-        query.topic.clone_from(&request.topic);
-        query.broker_name.clone_from(&request.broker_name);
-        query.queue_id = self.queue;
-        query.from_ms = request.from_ms;
-        query.until_ms = request.until_ms;
-        query.tags = self.tags.to_string();
-        query.max = max.saturating_add(1).try_into().unwrap_or(u32::MAX);
+        let query = BrowseMessagesRequest {
+            topic: request.topic.clone(),
+            broker_name: request.broker_name.clone(),
+            queue_id: self.queue,
+            from_ms: request.from_ms,
+            until_ms: request.until_ms,
+            tags: self.tags.to_string(),
+            max: max.saturating_add(1).try_into().unwrap_or(u32::MAX),
+            ..Default::default()
+        };
         let mut scan = Scan::begin(session, query, self.sql.clone()).await?;
         let counter = progress::counter("messages found");
         let mut found = QueryMessagesResponse::default();

@@ -140,12 +140,11 @@ impl Reader {
         } else {
             Some(self.unread.end)
         };
-        let cursor = cursor_offset.map(|offset| {
-            let mut cursor = MessageCursor::default();
-            cursor.broker_name.clone_from(&self.broker);
-            cursor.queue_id = self.queue;
-            cursor.offset = offset;
-            cursor
+        let cursor = cursor_offset.map(|offset| MessageCursor {
+            broker_name: self.broker.clone(),
+            queue_id: self.queue,
+            offset,
+            ..Default::default()
         });
 
         let mut request = template.clone();

@@ -45,8 +45,7 @@ pub(super) async fn read(
     let retries = retries.await?;
     Failure::of(retries.error)?;
 
-    let mut request = QueryTracesRequest::default();
-    topic_name.clone_into(&mut request.topic);
+    let mut request = QueryTracesRequest { topic: topic_name.to_owned(), ..Default::default() };
     let system = stored.message.as_ref().and_then(|message| message.system_properties.as_ref());
     request.message_id.extend(system.map(|system| system.message_id.as_str()));
 

@@ -103,6 +103,6 @@ fn describe_one(item: &MessageCount) -> String {
         Kind::Objects => {
             format!("{count} tiered objects (each stays for backup.keep after its last message)")
         }
-        _ => format!("{count} other messages"),
+        Kind::Unspecified => format!("{count} other messages"),
     }
 }

@@ -58,11 +58,18 @@ impl Metadata {
         modes: [Vec<String>; 2],
     ) {
         if enabled.contains(&Some(false)) || modes.iter().any(|topics| !topics.is_empty()) {
-            let mut options = GroupOptions::default();
-            group.clone_into(&mut options.group);
-            [options.broadcast_disabled, options.notify_disabled, options.retries_disabled] =
+            let [broadcast_disabled, notify_disabled, retries_disabled] =
                 enabled.map(|flag| flag == Some(false));
-            [options.pop_topics, options.pull_topics] = modes;
+            let [pop_topics, pull_topics] = modes;
+            let options = GroupOptions {
+                group: group.to_owned(),
+                broadcast_disabled,
+                notify_disabled,
+                retries_disabled,
+                pop_topics,
+                pull_topics,
+                ..Default::default()
+            };
             self.group_options.insert(group.to_owned(), options);
         }
     }

@@ -169,11 +169,13 @@ fn compare_topic(
 impl Metadata {
     /// The change that creates a topic that was placed.
     pub(crate) fn topic_spec(&self, topic: &ImportedTopic) -> TopicSpec {
-        let mut spec = TopicSpec::default();
-        spec.topic.clone_from(&topic.config.topic);
-        spec.accepts.clone_from(&topic.config.accepts);
-        spec.retention_ms = Some(topic.retention_ms).filter(|ms| *ms > 0);
-        spec.retention_bytes = Some(topic.retention_bytes).filter(|bytes| *bytes > 0);
+        let mut spec = TopicSpec {
+            topic: topic.config.topic.clone(),
+            accepts: topic.config.accepts.clone(),
+            retention_ms: Some(topic.retention_ms).filter(|ms| *ms > 0),
+            retention_bytes: Some(topic.retention_bytes).filter(|bytes| *bytes > 0),
+            ..Default::default()
+        };
         spec.attributes = self.attributes_of(LimitedKind::Topic, &spec.topic);
         if let Some(settings) = self.deduplication.get(&spec.topic) {
             spec.dedup_key = Some(settings.key.clone());
@@ -182,10 +184,12 @@ impl Metadata {
             spec.dedup_refuse_conflicts = settings.refuses_conflicts;
         }
         for share in &topic.placement {
-            let mut host = TopicHost::default();
-            host.broker_name.clone_from(&share.broker_name);
-            host.write_queues = Some(share.queues);
-            host.permission = Some(topic.config.permission);
+            let host = TopicHost {
+                broker_name: share.broker_name.clone(),
+                write_queues: Some(share.queues),
+                permission: Some(topic.config.permission),
+                ..Default::default()
+            };
             spec.hosts.push(host);
         }
         spec

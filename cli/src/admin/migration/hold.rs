@@ -108,14 +108,15 @@ impl Topic<'_> {
 
     /// Holds or releases the reads in RaftMQ. Held queues look empty to consumers.
     pub(super) async fn hold_reads(&self, hold: bool) -> Result<()> {
-        let mut change = TopicSpec::default();
-        self.name.clone_into(&mut change.topic);
+        let mut change = TopicSpec { topic: self.name.to_owned(), ..Default::default() };
         for host in self.hosts {
             if host.write_queues > 0 && hold != (host.read_queues == 0) {
-                let mut changed = TopicHost::default();
-                changed.broker_name.clone_from(&host.broker_name);
-                changed.read_queues = Some(if hold { 0 } else { host.write_queues });
-                changed.write_queues = Some(host.write_queues);
+                let changed = TopicHost {
+                    broker_name: host.broker_name.clone(),
+                    read_queues: Some(if hold { 0 } else { host.write_queues }),
+                    write_queues: Some(host.write_queues),
+                    ..Default::default()
+                };
                 change.hosts.push(changed);
             }
         }

@@ -234,8 +234,5 @@ pub(super) fn record_on(host: &QueueConfig) -> Option<&TopicMove> {
 pub(super) fn recording(topic: &str, record: TopicMove) -> TopicSpec {
     let mut host = TopicHost::default();
     host.options.get_or_insert_default().migration = Some(record);
-    let mut change = TopicSpec::default();
-    topic.clone_into(&mut change.topic);
-    change.hosts = vec![host];
-    change
+    TopicSpec { topic: topic.to_owned(), hosts: vec![host], ..Default::default() }
 }

@@ -28,9 +28,8 @@ pub(super) async fn create_topic(
     let Some(name) = missing_topic(old, new) else { return Ok(()) };
     let mut change = TopicSpec { topic: name, ..Default::default() };
     for broker in target.brokers.keys() {
-        let mut host = TopicHost::default();
-        host.broker_name.clone_from(broker);
-        host.write_queues = Some(1);
+        let host =
+            TopicHost { broker_name: broker.clone(), write_queues: Some(1), ..Default::default() };
         change.hosts.push(host);
     }
     new.update(change).await

@@ -129,16 +129,17 @@ impl Fence {
 
 /// A change that names the permission of each host that accepts sends; `None` if none does.
 fn write_permissions(topic: &TopicSpec) -> Option<TopicSpec> {
-    let mut change = TopicSpec::default();
-    change.topic.clone_from(&topic.topic);
+    let mut change = TopicSpec { topic: topic.topic.clone(), ..Default::default() };
 
     for current in &topic.hosts {
         if let Ok(Permission::Write | Permission::ReadWrite) =
             Permission::try_from(current.permission())
         {
-            let mut host = TopicHost::default();
-            host.broker_name.clone_from(&current.broker_name);
-            host.permission = current.permission;
+            let host = TopicHost {
+                broker_name: current.broker_name.clone(),
+                permission: current.permission,
+                ..Default::default()
+            };
             change.hosts.push(host);
         }
     }

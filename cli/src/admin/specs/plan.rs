@@ -251,8 +251,7 @@ fn hosts(wanted: &WantedTopic, old: &[TopicHost], brokers: &[String]) -> Result<
 fn topic_change(old: Option<&TopicSpec>, new: &TopicSpec) -> TopicSpec {
     let nothing = TopicSpec::default();
     let old = old.unwrap_or(&nothing);
-    let mut change = TopicSpec::default();
-    change.topic.clone_from(&new.topic);
+    let mut change = TopicSpec { topic: new.topic.clone(), ..Default::default() };
     if type_names(&old.accepts) != type_names(&new.accepts) {
         change.accepts.clone_from(&new.accepts);
     }

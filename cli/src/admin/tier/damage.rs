@@ -11,9 +11,7 @@ pub(super) async fn skip(
     broker: &str,
     name: &str,
 ) -> Result<DamagedObject, Failure> {
-    let mut request = SkipTierObjectRequest::default();
-    broker.clone_into(&mut request.broker_name);
-    name.clone_into(&mut request.name);
+    let request = SkipTierObjectRequest { broker_name: broker.to_owned(), name: name.to_owned() };
     let response =
         session.call_long(request, |mut c, r| async move { c.skip_tier_object(r).await }).await?;
     Failure::of(response.error)?;

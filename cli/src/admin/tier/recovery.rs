@@ -57,8 +57,7 @@ impl Adopt {
         self.confirmation.get(&format!(
             "let {broker} delete objects of the broker group that it was restored from, which must never run again"
         ))?;
-        let mut request = AdoptTierObjectsRequest::default();
-        request.broker_name.clone_from(&broker);
+        let request = AdoptTierObjectsRequest { broker_name: broker.clone() };
         let response = session
             .call_long(request, |mut c, r| async move { c.adopt_tier_objects(r).await })
             .await?;

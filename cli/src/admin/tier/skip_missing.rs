@@ -68,9 +68,8 @@ pub(super) async fn run(
     broker: &str,
     confirmation: &Confirmation,
 ) -> Result<Report> {
-    let mut request = VerifyTierRequest::default();
-    broker.clone_into(&mut request.broker_name);
-    request.quick = true;
+    let request =
+        VerifyTierRequest { broker_name: broker.to_owned(), quick: true, ..Default::default() };
     let mut found = VerifyTierResponse::default();
     let counter = progress::counter("objects verified");
     verify(session, request, &mut found, &counter).await?;

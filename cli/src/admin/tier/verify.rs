@@ -40,10 +40,12 @@ impl Verify {
         let counter = progress::counter("objects verified");
         for broker in brokers {
             let mut total = VerifyTierResponse::default();
-            let mut request = VerifyTierRequest::default();
-            request.broker_name.clone_from(&broker);
-            request.topic = self.selection.topic();
-            request.quick = self.quick;
+            let request = VerifyTierRequest {
+                broker_name: broker.clone(),
+                topic: self.selection.topic(),
+                quick: self.quick,
+                ..Default::default()
+            };
             let result = verify(session, request, &mut total, &counter).await;
             json.push(json!({
                 "broker": broker,
@@ -84,9 +86,8 @@ impl Verify {
 /// Lines that name the objects that a broker group's store lacks, as far as a short check finds
 /// them. None without tiered storage.
 pub(crate) async fn first_findings(session: &Session, broker: &str) -> Vec<String> {
-    let mut request = VerifyTierRequest::default();
-    broker.clone_into(&mut request.broker_name);
-    request.quick = true;
+    let request =
+        VerifyTierRequest { broker_name: broker.to_owned(), quick: true, ..Default::default() };
     let mut total = VerifyTierResponse::default();
     let hidden = ProgressBar::hidden();
     let verifying = verify_with_cause(session, request, &mut total, &hidden);

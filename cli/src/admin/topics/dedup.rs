@@ -54,11 +54,13 @@ pub(crate) fn parse_window(text: &str) -> Result<u64, String> {
 
 /// `None` if the topic does not deduplicate.
 pub(crate) fn of_spec(spec: &TopicSpec) -> Option<Deduplication> {
-    let mut settings = Deduplication::default();
-    spec.dedup_key().clone_into(&mut settings.key);
-    settings.window_ms = spec.dedup_window_ms();
-    settings.max_keys = spec.dedup_max_keys();
-    settings.refuses_conflicts = spec.dedup_refuse_conflicts;
+    let settings = Deduplication {
+        key: spec.dedup_key().to_owned(),
+        window_ms: spec.dedup_window_ms(),
+        max_keys: spec.dedup_max_keys(),
+        refuses_conflicts: spec.dedup_refuse_conflicts,
+        ..Default::default()
+    };
     (!settings.key.is_empty()).then_some(settings)
 }
 

@@ -172,14 +172,13 @@ pub(crate) async fn preview_closing(
 }
 
 fn change(topic: &str, broker: &str, queues: u32, permission: Option<Permission>) -> TopicSpec {
-    let mut host = TopicHost::default();
-    broker.clone_into(&mut host.broker_name);
-    host.write_queues = Some(queues);
-    host.permission = permission.map(Into::into);
-    let mut change = TopicSpec::default();
-    topic.clone_into(&mut change.topic);
-    change.hosts = vec![host];
-    change
+    let host = TopicHost {
+        broker_name: broker.to_owned(),
+        write_queues: Some(queues),
+        permission: permission.map(Into::into),
+        ..Default::default()
+    };
+    TopicSpec { topic: topic.to_owned(), hosts: vec![host], ..Default::default() }
 }
 
 pub(crate) fn listed(topics: &[String]) -> String {

@@ -37,8 +37,8 @@ pub(super) fn alter_spec(request: &admin::AlterSpecRequest) -> Vec<Permission> {
     let group = request.group.iter().map(|spec| {
         Permission::group(&spec.group, if spec.enabled.is_some() { UPDATE } else { PUT })
     });
-    // Only nodes send these, and a forwarded request has the permissions of the client's.
-    let is_of_node = request.parts.is_some() || request.missed_deletion.is_some();
+    // Only nodes send the parts, and a forwarded request has the permissions of the client's.
+    let is_of_node = request.parts.is_some();
     let referred = request.group.iter().flat_map(referred_topics);
 
     topic.chain(group).chain(referred).chain(is_of_node.then(Permission::super_user)).collect()

@@ -159,9 +159,11 @@ impl Node {
 fn security_with_user(name: &str) -> Security {
     let secret_file = NamedTempFile::new().expect("a file");
     fs::write(&secret_file, "the secret that the nodes of the cluster share").expect("written");
-    let mut auth = AuthConfig::default();
-    auth.mode = AuthMode::Enforce;
-    auth.secret_file = secret_file.path().to_owned();
+    let auth = AuthConfig {
+        mode: AuthMode::Enforce,
+        secret_file: secret_file.path().to_owned(),
+        ..Default::default()
+    };
     let unset = Path::new("");
     let config = SecurityConfig {
         auth: &auth,

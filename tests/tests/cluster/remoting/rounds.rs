@@ -164,9 +164,11 @@ fn batch(grant: Option<u32>) -> SendBatch {
 async fn the_leader_leaves_out_the_batches_of_a_user_that_it_does_not_know() {
     let secured = Secured::start(Cluster::of(1), &[]).await;
     secured.admin(&format!("updateTopic -t {TOPIC} -w 1")).await;
-    let mut settings = Settings::default();
-    settings.secret_file = Some(secured.file("cluster.secret"));
-    settings.require_secret = true;
+    let settings = Settings {
+        secret_file: Some(secured.file("cluster.secret")),
+        require_secret: true,
+        ..Default::default()
+    };
     let leader = format!("http://{}", secured.cluster.nodes[0].addresses.client);
     let as_node =
         Transport::load(settings).unwrap().channel(&Endpoint::from_shared(leader).unwrap());

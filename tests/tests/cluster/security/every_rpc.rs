@@ -117,9 +117,8 @@ async fn try_call(
 
 /// A channel that does the node handshake with this secret, and stays usable if that fails.
 fn as_node(secret_file: std::path::PathBuf, address: SocketAddr) -> Channel {
-    let mut settings = Settings::default();
-    settings.secret_file = Some(secret_file);
-    settings.require_secret = true;
+    let settings =
+        Settings { secret_file: Some(secret_file), require_secret: true, ..Default::default() };
     Transport::load(settings).expect("a secret").channel(&endpoint(address))
 }
 

@@ -160,9 +160,7 @@ impl RestoreJob {
             "a broker group still writes to this backup, so each replica would restore another point: \
              stop that group, or choose a time with --until (restore.until)"
         );
-        let mut options = DownloadOptions::default();
-        options.until = *until;
-        options.allow_partial = *allow_partial;
+        let options = DownloadOptions { until: *until, allow_partial: *allow_partial };
         let downloaded =
             backup.download_to(options, dir, &mut Target { job: self, dir, progress }).await;
         downloaded.map_err(|error| {

@@ -15,7 +15,7 @@ impl Catalog {
         if self.topics.len() >= core.limits.topics as usize {
             return Outcome::Rejected(Rejection::TooManyTopics { max: core.limits.topics });
         }
-        // Replicas of older releases overlook the queue that a closed topic keeps, and create it.
+        // Logs of lower levels overlook the queue that a closed topic keeps, and create it.
         let is_overlooked = core.level < READ_COUNTS
             && c.config.queues == 0
             && self.topics.queues() == core.limits.queues;

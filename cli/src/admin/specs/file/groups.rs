@@ -36,16 +36,18 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<GroupSpec> {
     }
     let disabled =
         |key| optional(node, key, flag).map(|enabled| enabled.map(|is_enabled| !is_enabled));
-    let mut spec = GroupSpec::default();
-    name.clone_into(&mut spec.group);
-    spec.enabled = optional(node, "enabled", flag)?;
-    spec.fifo = optional(node, "ordered", flag)?;
-    spec.max_attempts = optional(node, "retries", retries)?.map(|retries| retries + 1);
-    spec.backoff = given(node, "backoff")?.map(backoff).transpose()?;
-    spec.broadcast_disabled = disabled("broadcast")?;
-    spec.retries_disabled = disabled("retry_queue")?;
-    spec.notify_disabled = disabled("notify_members")?;
-    spec.request_modes = table(node, "request_modes")?;
+    let mut spec = GroupSpec {
+        group: name.to_owned(),
+        enabled: optional(node, "enabled", flag)?,
+        fifo: optional(node, "ordered", flag)?,
+        max_attempts: optional(node, "retries", retries)?.map(|retries| retries + 1),
+        backoff: given(node, "backoff")?.map(backoff).transpose()?,
+        broadcast_disabled: disabled("broadcast")?,
+        retries_disabled: disabled("retry_queue")?,
+        notify_disabled: disabled("notify_members")?,
+        request_modes: table(node, "request_modes")?,
+        ..Default::default()
+    };
     spec.request_modes.values_mut().for_each(|mode| mode.make_ascii_uppercase());
     spec.attributes = table(node, "attributes")?;
     Ok(StoredGroup::new(name).changed(&spec, 1)?.spec())

@@ -58,8 +58,7 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<WantedTopic> {
     name.parse::<Topic>()?;
     ensure!(is_managed_topic(name), "{name} is a topic that the brokers create by themselves");
     node.known_keys(&[&TOPIC_KEYS[..], &HOST_KEYS].concat())?;
-    let mut spec = TopicSpec::default();
-    name.clone_into(&mut spec.topic);
+    let mut spec = TopicSpec { topic: name.to_owned(), ..Default::default() };
     for kind in given(node, "type")?.map_or(&[][..], Node::items) {
         spec.accepts.extend(value(kind, "type", message_types)?.into_iter().map(i32::from));
     }

@@ -90,9 +90,8 @@ impl Examiner<'_> {
 
     /// The topic on each of its broker groups, with its consumer groups and their locks.
     async fn configs(&self, topic: &TopicSpec) -> Result<Vec<QueueConfig>, Failure> {
-        let mut request = ListQueueConfigsRequest::default();
-        request.topic.clone_from(&topic.topic);
-        request.with_subscriptions = true;
+        let request =
+            ListQueueConfigsRequest { topic: topic.topic.clone(), with_subscriptions: true };
 
         let call =
             self.session.call(request, |mut c, r| async move { c.list_queue_configs(r).await });
@@ -173,8 +172,7 @@ impl Examiner<'_> {
 
     /// A broadcasting consumer would start the new queues at their end.
     async fn broadcast_reason(&self, topic: &TopicSpec) -> Result<Option<Reason>, Failure> {
-        let mut request = ListSubscriptionsRequest::default();
-        request.topic.clone_from(&topic.topic);
+        let request = ListSubscriptionsRequest { topic: topic.topic.clone(), ..Default::default() };
 
         let call =
             self.session.call(request, |mut c, r| async move { c.list_subscriptions(r).await });
@@ -213,13 +211,9 @@ impl Examiner<'_> {
 
 /// Adds a broker group to a topic, with the queue count and the settings of the others.
 pub(super) fn change(topic: &str, broker: &str) -> TopicSpec {
-    let mut host = TopicHost::default();
-    broker.clone_into(&mut host.broker_name);
+    let host = TopicHost { broker_name: broker.to_owned(), ..Default::default() };
 
-    let mut change = TopicSpec::default();
-    topic.clone_into(&mut change.topic);
-    change.hosts = vec![host];
-    change
+    TopicSpec { topic: topic.to_owned(), hosts: vec![host], ..Default::default() }
 }
 
 pub(super) fn writable_on<'a>(topic: &'a TopicSpec, broker: &str) -> Option<&'a TopicHost> {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use prost::Message as _;
 use proto::acl::Actions;
-use proto::admin::{self, AlterSpecRequest, MissedDeletion, SpecParts};
+use proto::admin::{self, AlterSpecRequest, SpecParts};
 use proto::users::{ChangeUserRequest, Permission, permission::Kind};
 
 use self::requests::{Name, Requests};
@@ -193,11 +193,9 @@ fn a_call_needs_a_right_on_everything_that_it_names() {
 #[test]
 fn changes_of_users_and_the_requests_of_nodes_need_a_super_user() {
     let with_parts = AlterSpecRequest { parts: Some(SpecParts::default()), ..Default::default() };
-    let with_deletion =
-        AlterSpecRequest { missed_deletion: Some(MissedDeletion::default()), ..Default::default() };
 
     let of_user = ChangeUserRequest::default().permissions();
-    for permissions in [of_user, with_parts.permissions(), with_deletion.permissions()] {
+    for permissions in [of_user, with_parts.permissions()] {
         assert_eq!(permissions, [Permission::super_user()]);
     }
 }

@@ -30,10 +30,6 @@ impl AdminFanout {
         caller: &Caller,
         request: AlterSpecRequest,
     ) -> Result<AlterSpecResponse, Error> {
-        if request.missed_deletion.is_some() {
-            return Err(rejected("missed_deletion is not supported".to_owned()));
-        }
-
         let mode =
             Mode { dry_run: request.dry_run, create_only: request.create_only, ..Mode::default() };
         match (request.topic, request.group, request.parts) {

@@ -115,6 +115,8 @@ impl Layers {
                     .push(format!("ignored: {}", keys.unknown(assignment.key, assignment.origin)));
                 continue;
             }
+            check_text(&assignment.key, &assignment.value, &assignment.origin)?;
+
             layers.locations.insert(assignment.key.clone(), assignment.origin.clone());
             layers.origins.insert(assignment.key.clone(), assignment.origin.clone());
             layers.figment = layers.figment.merge(typed(keys, defaults, assignment)?);
@@ -204,7 +206,7 @@ impl Layers {
 }
 
 /// Reads a file as UTF-8, or by its byte-order mark. Other bytes become U+FFFD, which a comment may
-/// hold and [`check_text`] refuses in a value.
+/// hold and [`check_text`] refuses in the value of a setting.
 fn read_text(path: &Path) -> Result<String, LayerError> {
     let bytes =
         std::fs::read(path).map_err(|source| LayerError::File { path: path.to_owned(), source })?;

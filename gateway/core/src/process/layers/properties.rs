@@ -6,7 +6,7 @@ use java_properties::{LineContent, PropertiesIter};
 
 use serde_json::Value;
 
-use super::{Assignment, Keys, LayerError, Values, check_text, flat, read_text};
+use super::{Assignment, Keys, LayerError, Values, flat, read_text};
 
 /// RocketMQ's key and ours.
 const TLS_FILES: [(&str, &str); 3] = [
@@ -46,7 +46,7 @@ impl Properties {
     /// Parses Java properties; `file` names their origin.
     ///
     /// # Errors
-    /// The text has an invalid escape, or a value that was not valid text.
+    /// The text has an invalid escape.
     pub fn parse(file: String, text: &str) -> Result<Self, LayerError> {
         let mut entries = Vec::new();
         for line in PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8) {
@@ -56,7 +56,7 @@ impl Properties {
                 entries.push(Assignment { key, value: value.trim().to_owned(), origin });
             }
         }
-        Self::new(file, entries)
+        Ok(Self::new(file, entries))
     }
 
     /// Reads a file that is known to hold Java properties.
@@ -91,18 +91,14 @@ impl Properties {
         };
         let set = flat(&object).into_iter().filter(|(_, value)| !value.is_null());
         let entries = set.map(entry).collect();
-        Self::new(file, entries).map(Some)
+        Ok(Some(Self::new(file, entries)))
     }
 
-    fn new(file: String, entries: Vec<Assignment>) -> Result<Self, LayerError> {
+    fn new(file: String, entries: Vec<Assignment>) -> Self {
         let mut entries: BTreeMap<_, _> =
             entries.into_iter().map(|entry| (entry.key.to_lowercase(), entry)).collect();
         entries.retain(|_, entry| !entry.value.is_empty());
-
-        for Assignment { key, value, origin } in entries.values() {
-            check_text(key, value, origin)?;
-        }
-        Ok(Self { file, entries })
+        Self { file, entries }
     }
 
     /// An entry, in any letter case.

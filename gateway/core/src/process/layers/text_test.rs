@@ -1,8 +1,10 @@
 //! Files of settings in the encodings that editors save.
 
+use std::path::PathBuf;
+
 use tempfile::NamedTempFile;
 
-use super::{Key, Keys, LayerError, Layers, Properties, key};
+use super::{Assignment, Key, Keys, LayerError, Layers, Properties, key};
 
 /// Two Chinese characters in GBK.
 const GBK: &[u8] = b"\xc5\xe4\xd6\xc3";
@@ -21,17 +23,24 @@ fn file(bytes: &[u8]) -> NamedTempFile {
     file
 }
 
-fn from_toml(bytes: &[u8]) -> Result<String, LayerError> {
+fn name_in(toml: Option<&PathBuf>, assignments: Vec<Assignment>) -> Result<String, LayerError> {
     const KEYS: &[Key] = &[key("name", "")];
-    let file = file(bytes);
     let defaults = [("name".to_owned(), "".into())].into();
-    let layers = Layers::new(Keys(KEYS), &defaults, Some(&file.path().to_owned()), Vec::new())?;
+    let layers = Layers::new(Keys(KEYS), &defaults, toml, assignments)?;
     Ok(layers.figment.extract_inner("name").unwrap())
 }
 
+fn translate(mut properties: Properties) -> Result<String, LayerError> {
+    let entry = properties.take("brokerName").unwrap();
+    name_in(None, vec![entry.translated("name", &entry.value)])
+}
+
+fn from_toml(bytes: &[u8]) -> Result<String, LayerError> {
+    name_in(Some(&file(bytes).path().to_owned()), Vec::new())
+}
+
 fn from_properties(bytes: &[u8]) -> Result<String, LayerError> {
-    let properties = Properties::read(file(bytes).path())?.unwrap();
-    Ok(properties.get("brokerName").unwrap().value.clone())
+    translate(Properties::read(file(bytes).path())?.unwrap())
 }
 
 #[test]
@@ -63,16 +72,22 @@ fn a_comment_in_gbk_changes_no_value() {
 
 #[test]
 fn a_value_in_gbk_is_refused_by_its_key_and_not_quoted() {
-    let from_json: Load = |bytes| Properties::read_json(file(bytes).path()).map(|_| String::new());
-    let json = (from_json, "{\"clusterName\": \"", "\"}");
+    let from_json: Load = |bytes| translate(Properties::read_json(file(bytes).path())?.unwrap());
+    let json = (from_json, "{\"brokerName\": \"", "\"}");
 
     for (load, start, end) in FORMATS.into_iter().chain([json]) {
         let bytes = [start.as_bytes(), b"hush", GBK, end.as_bytes()].concat();
         let error = load(&bytes).unwrap_err().to_string();
 
         let key = start.trim_matches(|c: char| !c.is_ascii_alphabetic());
-        assert!(error.starts_with(&format!("{key} in ")), "{error}");
-        assert!(error.contains(":1: the value is not valid text"), "{error}");
+        assert!(error.contains(key) && error.contains(":1"), "{error}");
+        assert!(error.contains("the value is not valid text"), "{error}");
         assert!(!error.contains("hush"), "{error}");
     }
+}
+
+#[test]
+fn an_ignored_key_may_have_any_bytes() {
+    let bytes = [b"deleteWhen=04 # ", GBK, b"\nbrokerName=a\n"].concat();
+    assert_eq!(from_properties(&bytes).unwrap(), "a");
 }

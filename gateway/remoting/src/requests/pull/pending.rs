@@ -224,7 +224,7 @@ impl PendingPull {
                     continue;
                 }
                 // `Forward`, or a step that this adapter does not know: the leader serves any pull.
-                _ => {
+                PullStep::Forward => {
                     if self.may_wait {
                         self.call.note_wait();
                     }

@@ -319,10 +319,11 @@ impl<'a> History<'a> {
     }
 
     async fn resend_dead_letters(&self) {
-        let mut request = ResendDeadLettersRequest::default();
-        request.group.clone_from(&self.group);
-        request.broker_name.clone_from(&self.cluster.broker_name);
-        request.offsets = (0..512).collect();
+        let request = ResendDeadLettersRequest {
+            group: self.group.clone(),
+            broker_name: self.cluster.broker_name.clone(),
+            offsets: (0..512).collect(),
+        };
 
         let response = self.rpc.admin().resend_dead_letters(request).await;
         assert_eq!(response.expect("a response").into_inner().error, None);

@@ -14,10 +14,6 @@ pub(in crate::api::admin) async fn alter(
     broker: &Broker,
     request: AlterSpecRequest,
 ) -> Result<AlterSpecResponse, Error> {
-    if request.missed_deletion.is_some() {
-        return Err(Error::BadSetting { field: "missed_deletion", why: "is not supported" });
-    }
-
     let parts = request.parts.ok_or(Error::BadSetting { field: "parts", why: "are missing" })?;
     let mut put = command(broker, parts)?;
     if let PutSpec::Topic(put) = &mut put {
