@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures::future::{FutureExt as _, pending};
 use gateway_core::Directory as _;
 use gateway_core::transport::Transport;
 use namesrv::grpc::RegistryService;
@@ -14,7 +13,6 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::registry::registry_server::RegistryServer;
 use proto::standby_rpc::standby_registry_server::StandbyRegistryServer;
 use raft::Term;
-use raft::connections::FrameAcceptor;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use tonic::transport::Server;
@@ -59,7 +57,7 @@ impl NameServers {
         let router =
             Server::builder().add_service(RegistryServer::from_arc(registry)).add_service(standbys);
         tokio::select! {
-            served = port.serve(router, FrameAcceptor::default(), pending().boxed()) => Ok(served?),
+            served = router.serve_with_incoming(port.incoming()) => Ok(served?),
             () = state.expire() => Ok(()),
         }
     }

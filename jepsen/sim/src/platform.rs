@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use commitlog::{CommitLog, Disk, Identity, Recovered, SimDisk};
 use futures::future::{BoxFuture, FutureExt as _, pending};
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -76,9 +77,8 @@ pub(crate) struct SimPlatform {
 }
 
 /// Binds a port on the current host.
-pub(crate) async fn listen(port: u16) -> io::Result<Box<dyn Port>> {
-    let listener = TcpListener::bind(("0.0.0.0", port)).await?;
-    Ok(Box::new(Bound(listener)))
+pub(crate) async fn listen(port: u16) -> io::Result<Bound> {
+    TcpListener::bind(("0.0.0.0", port)).await.map(Bound)
 }
 
 async fn connect(cuts: &Cuts, from: u64, addr: &str) -> io::Result<TcpStream> {
@@ -98,7 +98,7 @@ async fn connect(cuts: &Cuts, from: u64, addr: &str) -> io::Result<TcpStream> {
 
 impl Platform for SimPlatform {
     fn listen<'a>(&'a self, _addr: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Port>>> {
-        listen(PORT).boxed()
+        async { Ok(Box::new(listen(PORT).await?) as Box<dyn Port>) }.boxed()
     }
 
     fn channel(&self, peer: &Endpoint) -> Channel {
@@ -153,7 +153,19 @@ impl Platform for SimPlatform {
     }
 }
 
-struct Bound(TcpListener);
+pub(crate) struct Bound(TcpListener);
+
+impl Bound {
+    pub(crate) fn incoming(self) -> BoxStream<'static, io::Result<Identified<TcpStream>>> {
+        let accept = |listener: TcpListener| async move {
+            // Peers authenticate with the secret.
+            let peer = Peer { address: None, authenticated: false };
+            let accepted = listener.accept().await.map(|(stream, _)| Identified::new(stream, peer));
+            Some((accepted, listener))
+        };
+        stream::unfold(self.0, accept).boxed()
+    }
+}
 
 impl Port for Bound {
     fn serve(
@@ -162,13 +174,6 @@ impl Port for Bound {
         frames: FrameAcceptor,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), TransportError>> {
-        let Bound(listener) = *self;
-        let incoming = stream::unfold(listener, |listener| async move {
-            // Peers authenticate with the secret.
-            let peer = Peer { address: None, authenticated: false };
-            let accepted = listener.accept().await.map(|(stream, _)| Identified::new(stream, peer));
-            Some((accepted, listener))
-        });
-        router.serve_with_incoming_shutdown(frames.divert(incoming.boxed(), |_| None), stop).boxed()
+        router.serve_with_incoming_shutdown(frames.divert(self.incoming(), |_| None), stop).boxed()
     }
 }

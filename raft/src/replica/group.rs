@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use commitlog::Checksum;
-use commitlog::position::{LogIndex, LogOffset, Term};
+use commitlog::position::{LogIndex, LogOffset};
 use parking_lot::Mutex;
 use proto::ErrorChain;
 use tokio::runtime::Handle;
@@ -22,7 +22,6 @@ use super::shared::Shared;
 use super::stats::MaintenanceStats;
 use crate::backup::{Backup, BackupError, BackupOptions, BackupTarget};
 use crate::bootstrap::adoption::Adoption;
-use crate::bootstrap::decision::DataState;
 use crate::bootstrap::identity::Identity;
 use crate::bootstrap::mode::BootstrapMode;
 use crate::clock::LogClock;
@@ -36,8 +35,8 @@ use crate::read::barrier::{NotConfirmed, ReadTicket};
 use crate::runtimes::{Runtimes, run_on};
 use crate::snapshot::send::PinnedFiles;
 use crate::{
-    Change, ChangeError, ChangeOutcome, Config, DiskSpace, DrainError, Error, Incompatibility,
-    Member, NodeId, ProposeError, Reader, Replication, Role, SnapshotFiles, StateMachine, Status,
+    Change, ChangeError, ChangeOutcome, Config, DiskSpace, DrainError, Error, Member, NodeId,
+    ProposeError, Reader, Replication, Role, SnapshotFiles, StateMachine, Status,
 };
 
 /// Bytes per read of a segment.
@@ -272,7 +271,7 @@ impl<O: Send + 'static> Group<O> {
     }
 
     pub fn status(&self) -> Status {
-        self.inner.status()
+        Status::of(&self.inner.shared)
     }
 
     /// The offset range of this node's log; `None` until the node belongs to a group.
@@ -527,50 +526,6 @@ impl Inner {
         members::all(&self.shared)
             .into_iter()
             .find(|member| member.node_id == leader && leader != self.shared.local.node)
-    }
-
-    fn status(&self) -> Status {
-        let role = *self.shared.role.borrow();
-        let consensus = self.shared.consensus.get();
-        let marks = self.shared.local.marks();
-        let (term, leader) = match self.shared.reports.known().successor() {
-            Some(view) => (Term(view.term), Some(NodeId(view.leader_id)).filter(|id| id.0 != 0)),
-            None => (role.term, role.leader),
-        };
-        Status {
-            node_id: self.shared.local.node,
-            group_id: self.shared.local.group.get().copied(),
-            role,
-            term,
-            leader,
-            met_leader: role.leader.is_some_and(|leader| {
-                leader == self.shared.local.node || self.shared.presence.is_introduced(leader)
-            }),
-            mismatches: self.incompatible_peers(),
-            purged: marks.purged,
-            applied: marks.applied,
-            committed: marks.committed,
-            last: marks.last,
-            members: members::active(&self.shared),
-            waiting_for: self.shared.waiting_for.get(),
-            waits_to_be_added: self.shared.local.joins
-                && !matches!(self.shared.local.data_state(), DataState::Formed(_)),
-            drained: self.shared.local.drain.is_on(),
-            suspect: consensus.is_some_and(|consensus| consensus.suspect_flag.is_suspect()),
-        }
-    }
-
-    fn incompatible_peers(&self) -> Vec<(NodeId, Incompatibility)> {
-        let local = &self.shared.local;
-        let mut peers = local.releases.refused();
-        // A node that was not let in is no peer. One that is joining knows only its seeds.
-        let is_joining = local.joins && local.members().borrow().is_empty();
-        peers.retain(|(node, _)| is_joining || local.knows(*node));
-
-        let mismatches = self.shared.presence.mismatches().into_iter();
-        peers.extend(mismatches.map(|(node, mismatch)| (node, Incompatibility::Wire(mismatch))));
-        peers.sort_by_key(|(node, _)| *node);
-        peers
     }
 
     async fn backup(&self, options: BackupOptions) -> Result<Backup, BackupError> {

@@ -2,6 +2,9 @@
 
 use commitlog::position::{LogIndex, Term};
 
+use super::members;
+use super::shared::Shared;
+use crate::bootstrap::decision::DataState;
 use crate::{GroupId, Incompatibility, Member, NodeId, Role};
 
 /// A replica's status at one moment. `purged <= applied <= committed <= last` always holds.
@@ -35,4 +38,50 @@ pub struct Status {
     pub drained: bool,
     /// The node may have lost acknowledged entries, and does not vote until it has caught up.
     pub suspect: bool,
+}
+
+impl Status {
+    pub(super) fn of(shared: &Shared) -> Status {
+        let role = *shared.role.borrow();
+        let consensus = shared.consensus.get();
+        let marks = shared.local.marks();
+        let (term, leader) = match shared.reports.known().successor() {
+            Some(view) => (Term(view.term), Some(NodeId(view.leader_id)).filter(|id| id.0 != 0)),
+            None => (role.term, role.leader),
+        };
+        Status {
+            node_id: shared.local.node,
+            group_id: shared.local.group.get().copied(),
+            role,
+            term,
+            leader,
+            met_leader: role.leader.is_some_and(|leader| {
+                leader == shared.local.node || shared.presence.is_introduced(leader)
+            }),
+            mismatches: incompatible_peers(shared),
+            purged: marks.purged,
+            applied: marks.applied,
+            committed: marks.committed,
+            last: marks.last,
+            members: members::active(shared),
+            waiting_for: shared.waiting_for.get(),
+            waits_to_be_added: shared.local.joins
+                && !matches!(shared.local.data_state(), DataState::Formed(_)),
+            drained: shared.local.drain.is_on(),
+            suspect: consensus.is_some_and(|consensus| consensus.suspect_flag.is_suspect()),
+        }
+    }
+}
+
+fn incompatible_peers(shared: &Shared) -> Vec<(NodeId, Incompatibility)> {
+    let local = &shared.local;
+    let mut peers = local.releases.refused();
+    // A node that was not let in is no peer. One that is joining knows only its seeds.
+    let is_joining = local.joins && local.members().borrow().is_empty();
+    peers.retain(|(node, _)| is_joining || local.knows(*node));
+
+    let mismatches = shared.presence.mismatches().into_iter();
+    peers.extend(mismatches.map(|(node, mismatch)| (node, Incompatibility::Wire(mismatch))));
+    peers.sort_by_key(|(node, _)| *node);
+    peers
 }

@@ -43,6 +43,7 @@ pub(crate) async fn send_all(cluster: &Cluster, topic: &str, bodies: &[&'static 
 pub(crate) async fn before_restore(cluster: &Cluster) {
     cluster.topic("forked", 1).await;
     send_all(cluster, "forked", &["deleted-0", "deleted-1", "deleted-2"]).await;
+    assert!(may_pull(cluster, "stranger", "forked", 0).await);
     admin(cluster, "deleteTopic -t forked --yes").await;
 
     cluster.topic("forked", 1).await;

@@ -10,7 +10,7 @@ use crate::check::level_10::may_pull;
 use crate::check::level_11::{GUARD, ORDERED};
 use crate::check::rollout::{Member, NEW_FILTER, OLD_FILTER};
 use crate::level_10::{send_all, send_tagged};
-use crate::steps::admin;
+use crate::steps::{admin, classic_commit};
 
 pub(crate) const LISTINGS: [&str; 3] = [
     "topicStatus -t renewed",
@@ -53,7 +53,7 @@ async fn former_reader(cluster: &Cluster) {
     cluster.topic("renewed", 1).await;
     send_all(cluster, "renewed", &["former-0", "former-1", "former-2"]).await;
     assert!(may_pull(cluster, CLIENT_ID, "renewed", 0).await);
-    admin(cluster, "deleteTopic -t renewed --force --yes").await;
+    admin(cluster, "deleteTopic -t renewed --yes").await;
 
     cluster.topic("renewed", 1).await;
     send_all(cluster, "renewed", &["renewed-0", "renewed-1", "renewed-2"]).await;
@@ -63,11 +63,13 @@ async fn former_reader(cluster: &Cluster) {
 async fn skipped_retry(cluster: &Cluster) {
     const TWO_HOURS: u32 = 18;
 
+    admin(cluster, "updateSubGroup -g skipping").await;
     let mut connection = connect(cluster).await;
     for topic in ["skipped", "retried"] {
         cluster.topic(topic, 1).await;
         let sent = connection.ok(classic_send(topic, 0, topic)).await;
         let ticket = Ticket::bits_in(&sent.fields["msgId"]).expect("an offset message id");
+        classic_commit(cluster, "skipping", topic, 1).await;
 
         let back = Frame::new(36).with("group", "skipping").with("offset", ticket);
         connection.ok(back.with("originMsgId", topic).with("delayLevel", TWO_HOURS)).await;

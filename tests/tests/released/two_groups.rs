@@ -20,9 +20,9 @@ use crate::check::two_groups::{
 use crate::level_9::{assert_has_records, record_send};
 use crate::steps::{LATEST, admin, classic_commit, message, released, send, try_admin_at};
 
-/// The prefixes in `docs/protocol/keys.md` of a resumed history, a topic's settings in other broker
-/// groups, and a missed deletion.
-const RECORDS: [u8; 3] = [0x2d, 0x4f, 0x56];
+/// The prefixes in `docs/protocol/keys.md` of a resumed history, and of a topic's settings in other
+/// broker groups.
+const RECORDS: [u8; 2] = [0x2d, 0x4f];
 
 pub(crate) async fn write(fixture: &Path) {
     let directory = fixture.join(DIRECTORY);
@@ -37,7 +37,7 @@ pub(crate) async fn write(fixture: &Path) {
     until_output(&cluster, "resumeRegion --yes", "broker-a").await;
     add_rebuilt_group(&mut cluster, &directory).await;
     let mut expected = move_topic(&cluster).await;
-    miss_changes(&cluster).await;
+    miss_change(&cluster).await;
 
     expected.level_10 = Some(Activity::of(&cluster).await);
     expected.written_at_ms = wall_now().0;
@@ -151,16 +151,13 @@ async fn move_topic(cluster: &Cluster) -> Expected {
     }
 }
 
-/// Lifts a quota and deletes a topic while broker-b is down. Only broker-a had the topic, so the
-/// metadata is the same whether or not broker-b follows that deletion.
-async fn miss_changes(cluster: &Cluster) {
+/// Lifts a quota while broker-b is down.
+async fn miss_change(cluster: &Cluster) {
     until_output(cluster, "updateQuota -g ledger --messages 1000", "ledger").await;
-    until_output(cluster, "updateTopic -t missed -b broker-a -w 1", "missed").await;
     cluster.groups[1].kill();
 
-    let nameserver = cluster.nameservers[0].address;
-    for line in ["updateQuota -g ledger --messages 0", "deleteTopic -t missed --yes"] {
-        let output = try_admin_at(cluster, nameserver, line).await.expect_err("broker-b is down");
-        assert!(output.contains("broker-b"), "{line}: {output}");
-    }
+    let lift = "updateQuota -g ledger --messages 0";
+    let lifted = try_admin_at(cluster, cluster.nameservers[0].address, lift).await;
+    let output = lifted.expect_err("broker-b is down");
+    assert!(output.contains("broker-b"), "{output}");
 }

@@ -15,7 +15,7 @@ use gateway_core::{
 use super::{
     Args, Config, ConfigError, EffectiveConfig,
     broker_conf::{self, ProxyListeners, Translation},
-    default_dir, doubtful, proxy_json,
+    default_dir, doubtful, garbled_dir, proxy_json,
     units::dledger_id,
 };
 
@@ -102,6 +102,16 @@ fn resolve(
     if !config.dev && !origins.contains_key("data_dir") {
         config.data_dir = default_dir::choose(&config.data_dir, home, &mut warnings)?;
     }
+    if let Some(stored) = garbled_dir::find(&config.data_dir) {
+        warnings.push(format!(
+            "data_dir: using {}, because an earlier release has stored this broker's data under that \
+             garbled name. Stop the broker and rename it to {}",
+            stored.display(),
+            config.data_dir.display()
+        ));
+        config.data_dir = stored;
+    }
+
     // On other ports the VIP port may be another broker's: that of 8083 is 8081.
     let rocketmq_port = format!(":{}", broker_conf::DEFAULT_PORT);
     if !origins.contains_key(VIP_KEY.name)

@@ -14,6 +14,7 @@ mod doubtful;
 mod effective;
 mod error;
 pub(crate) mod fault;
+mod garbled_dir;
 mod load;
 pub(crate) mod name_servers;
 mod parse;

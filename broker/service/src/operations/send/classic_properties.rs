@@ -1,6 +1,7 @@
 //! Honours or refuses the properties of a classic message that ask something of the broker.
 //!
 //! This runs on the leader, whose clock and settings count.
+
 use std::time::Duration;
 
 use proto::classic::Message;
