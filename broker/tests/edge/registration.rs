@@ -46,6 +46,20 @@ impl SlowNameServer {
         (this, address)
     }
 
+    /// A report has all topics, or their changes. A removed topic has no placement.
+    fn record(&self, report: RegisterRequest) {
+        let mut topics = self.topics.lock().unwrap();
+        if report.has_topics {
+            *topics = Some(Vec::new());
+        }
+
+        let Some(names) = topics.as_mut() else { return };
+        for route in report.topics {
+            names.retain(|name| *name != route.topic);
+            names.extend((!route.placement.is_empty()).then_some(route.topic));
+        }
+    }
+
     fn topics(&self) -> Option<Vec<String>> {
         self.topics.lock().unwrap().clone()
     }
@@ -57,11 +71,7 @@ impl Registry for SlowNameServer {
         &self,
         request: Request<RegisterRequest>,
     ) -> Result<Response<RegisterResponse>, Status> {
-        let report = request.into_inner();
-        if report.has_topics {
-            let names = report.topics.into_iter().map(|route| route.topic).collect();
-            *self.topics.lock().unwrap() = Some(names);
-        }
+        self.record(request.into_inner());
         tokio::time::sleep(self.delay).await;
         Ok(Response::new(RegisterResponse::default()))
     }

@@ -13,9 +13,9 @@ use crate::level_10::{send_all, send_tagged};
 use crate::steps::{admin, classic_commit};
 
 pub(crate) const LISTINGS: [&str; 3] = [
-    "topicStatus -t renewed",
-    "skipAccumulatedMessage -g skipping -t skipped --dryRun",
-    "skipAccumulatedMessage -g skipping -t retried --dryRun",
+    "topicStatus -t recreated",
+    "skipAccumulatedMessage -g skipping -t dismissed --dryRun",
+    "skipAccumulatedMessage -g skipping -t postponed --dryRun",
 ];
 
 /// The prefix in `docs/protocol/keys.md` of the readers of a deleted topic.
@@ -50,13 +50,13 @@ async fn ordered_rollout(cluster: &Cluster) {
 }
 
 async fn former_reader(cluster: &Cluster) {
-    cluster.topic("renewed", 1).await;
-    send_all(cluster, "renewed", &["former-0", "former-1", "former-2"]).await;
-    assert!(may_pull(cluster, CLIENT_ID, "renewed", 0).await);
-    admin(cluster, "deleteTopic -t renewed --yes").await;
+    cluster.topic("recreated", 1).await;
+    send_all(cluster, "recreated", &["former-0", "former-1", "former-2"]).await;
+    assert!(may_pull(cluster, CLIENT_ID, "recreated", 0).await);
+    admin(cluster, "deleteTopic -t recreated --yes").await;
 
-    cluster.topic("renewed", 1).await;
-    send_all(cluster, "renewed", &["renewed-0", "renewed-1", "renewed-2"]).await;
+    cluster.topic("recreated", 1).await;
+    send_all(cluster, "recreated", &["recreated-0", "recreated-1", "recreated-2"]).await;
 }
 
 /// One consumer group has a pending retry of each of two topics, and skips one of them.
@@ -65,7 +65,7 @@ async fn skipped_retry(cluster: &Cluster) {
 
     admin(cluster, "updateSubGroup -g skipping").await;
     let mut connection = connect(cluster).await;
-    for topic in ["skipped", "retried"] {
+    for topic in ["dismissed", "postponed"] {
         cluster.topic(topic, 1).await;
         let sent = connection.ok(classic_send(topic, 0, topic)).await;
         let ticket = Ticket::bits_in(&sent.fields["msgId"]).expect("an offset message id");
@@ -75,6 +75,6 @@ async fn skipped_retry(cluster: &Cluster) {
         connection.ok(back.with("originMsgId", topic).with("delayLevel", TWO_HOURS)).await;
     }
 
-    let skip = "skipAccumulatedMessage -g skipping -t skipped --skipRetries --yes";
+    let skip = "skipAccumulatedMessage -g skipping -t dismissed --skipRetries --yes";
     assert_eq!(admin(cluster, skip).await["retries"]["skipped"], 1);
 }

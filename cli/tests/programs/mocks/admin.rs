@@ -254,6 +254,13 @@ impl proto::mock::PartialAdmin for FakeAdmin {
         Ok(Response::new(admin::ResetOffsetsResponse { error: None, queues: vec![queue] }))
     }
 
+    async fn search_tier(
+        &self,
+        _: Request<admin::SearchTierRequest>,
+    ) -> RpcResult<admin::SearchTierResponse> {
+        Ok(Response::new(admin::SearchTierResponse::default()))
+    }
+
     async fn query_messages(
         &self,
         request: Request<admin::QueryMessagesRequest>,

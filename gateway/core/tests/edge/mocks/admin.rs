@@ -12,11 +12,11 @@ use proto::{
         ClusterStatusResponse, DescribeTopicRequest, DescribeTopicResponse, Error, GroupConfig,
         GroupProgressRequest, GroupProgressResponse, GroupStatus, InFlight, ListConnectionsRequest,
         ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
-        ListInFlightResponse, ListQuotasRequest, ListQuotasResponse, ListSpecsRequest,
-        ListSpecsResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
-        ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
-        PurgeMessagesRequest, PurgeMessagesResponse, PutTopicRequest, QueryMessagesRequest,
-        QueryMessagesResponse, QueueInfo, Quota, RedriveDeadLettersRequest,
+        ListInFlightResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
+        ListQuotasResponse, ListSpecsRequest, ListSpecsResponse, ListTimersRequest,
+        ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
+        ListTransactionsResponse, PurgeMessagesRequest, PurgeMessagesResponse, PutTopicRequest,
+        QueryMessagesRequest, QueryMessagesResponse, QueueInfo, Quota, RedriveDeadLettersRequest,
         RedriveDeadLettersResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
         ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
         ResolveTransactionResponse, SpecListing, TimerStretch, TrackMessageRequest,
@@ -100,6 +100,13 @@ impl proto::mock::PartialAdmin for FakeAdmin {
 
         let listing = Some(SpecListing { groups, quotas, ..Default::default() });
         Ok(Response::new(ListSpecsResponse { listing, ..Default::default() }))
+    }
+
+    async fn list_queue_configs(
+        &self,
+        _: Request<ListQueueConfigsRequest>,
+    ) -> RpcResult<ListQueueConfigsResponse> {
+        Ok(Response::new(Default::default()))
     }
 
     async fn list_topics(&self, _: Request<ListTopicsRequest>) -> RpcResult<ListTopicsResponse> {
