@@ -33,7 +33,7 @@ pub(crate) fn arguments_before_restore() -> [OsString; 2] {
     ["--set".into(), format!("{key}={value}").into()]
 }
 
-pub(crate) async fn send_all(cluster: &Cluster, topic: &str, bodies: &[&'static str]) {
+async fn send_all(cluster: &Cluster, topic: &str, bodies: &[&'static str]) {
     for body in bodies {
         send(cluster, message(topic, MessageType::Normal, body)).await;
     }

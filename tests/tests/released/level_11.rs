@@ -4,26 +4,23 @@ use proto::remoting::{Frame, Ticket};
 use serde_json::json;
 use tests::Cluster;
 
-use crate::check::CLIENT_ID;
 use crate::check::level_5::{classic_send, connect};
-use crate::check::level_10::may_pull;
 use crate::check::level_11::{GUARD, ORDERED};
 use crate::check::rollout::{Member, NEW_FILTER, OLD_FILTER};
-use crate::level_10::{send_all, send_tagged};
+use crate::level_10::send_tagged;
 use crate::steps::{admin, classic_commit};
 
-pub(crate) const LISTINGS: [&str; 3] = [
-    "topicStatus -t recreated",
+pub(crate) const LISTINGS: [&str; 2] = [
     "skipAccumulatedMessage -g skipping -t dismissed --dryRun",
     "skipAccumulatedMessage -g skipping -t postponed --dryRun",
 ];
 
-/// The prefix in `docs/protocol/keys.md` of the readers of a deleted topic.
+/// The prefix in `docs/protocol/keys.md` of the readers of a deleted topic, which
+/// `level_10::before_restore` leaves.
 pub(crate) const RECORDS: [u8; 1] = [0x2f];
 
 pub(crate) async fn write(cluster: &Cluster) {
     ordered_rollout(cluster).await;
-    former_reader(cluster).await;
     skipped_retry(cluster).await;
 
     admin(cluster, &format!("updateBrokerConfig -b broker-a -k {GUARD} -v false")).await;
@@ -47,16 +44,6 @@ async fn ordered_rollout(cluster: &Cluster) {
     old.connection.ok(Frame::new(42).with_body(locks.to_string())).await;
     new.leave().await;
     old.leave().await;
-}
-
-async fn former_reader(cluster: &Cluster) {
-    cluster.topic("recreated", 1).await;
-    send_all(cluster, "recreated", &["former-0", "former-1", "former-2"]).await;
-    assert!(may_pull(cluster, CLIENT_ID, "recreated", 0).await);
-    admin(cluster, "deleteTopic -t recreated --yes").await;
-
-    cluster.topic("recreated", 1).await;
-    send_all(cluster, "recreated", &["recreated-0", "recreated-1", "recreated-2"]).await;
 }
 
 /// One consumer group has a pending retry of each of two topics, and skips one of them.
