@@ -113,7 +113,7 @@ async fn a_long_worker_beside_polls_that_it_gives_up_keeps_its_message() {
     abandon_response(&client, renewed("g")).await;
     let broker = node.server().broker();
     let far = Timestamp(u64::MAX);
-    let held = || broker.view().renewal_candidates(far, 9, |_| far);
+    let held = || broker.view().renewal_candidates(far);
     let other = node.client("other").await;
     let rest = within("the rest comes again", other.receive_all("g", "t", MANY)).await;
     assert!(rest.iter().all(|m| system(m).message_id != "id-0"), "only what was given up");

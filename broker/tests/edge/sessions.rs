@@ -105,14 +105,17 @@ async fn a_living_clients_delivery_is_renewed() {
     renewed.auto_renew = true;
     client.receive(renewed).await;
     let broker = node.server().broker();
-    let held = |until| broker.view().renewal_candidates(until, 10, |_| proto::Timestamp(0));
     let far = proto::Timestamp(u64::MAX);
-    let due = held(far)[0].due;
+    let due = eventually("the client's next call confirms the delivery", || async {
+        client.receive(poll("g", "t")).await;
+        Some(broker.view().renewal_candidates(far).first()?.due)
+    })
+    .await;
+
     // Renewals come 45 s before expiry, which this test does not wait for, so it triggers one.
-    let later = proto::clock::wall_now().plus(Duration::from_secs(61));
-    assert_eq!(held(later).len(), 1, "it is due for renewal within a minute");
-    renew_until(&broker.delivery, later).await;
-    assert!(held(far)[0].due >= due);
+    node.advance_clock(Duration::from_secs(1)).await;
+    renew_until(&broker.delivery, due).await;
+    assert!(broker.view().renewal_candidates(far)[0].due > due);
     node.stop().await;
 }
 
@@ -126,10 +129,11 @@ async fn an_unconfirmed_delivery_is_not_renewed() {
     client.receive(renewed).await;
     let broker = node.server().broker();
     let far = proto::Timestamp(u64::MAX);
-    let due = broker.view().renewal_candidates(far, 10, |_| proto::Timestamp(0))[0].due;
-    assert_eq!(broker.view().renewal_candidates(far, 10, |_| far), []);
+    let due = || broker.view().next_due(&"g".parse().unwrap(), &"t".parse().unwrap()).unwrap();
+    let before = due();
+
+    assert_eq!(broker.view().renewal_candidates(far), []);
     renew_until(&broker.delivery, far).await;
-    let all = broker.view().renewal_candidates(far, 10, |_| proto::Timestamp(0));
-    assert_eq!(all[0].due, due, "it ends when it would have ended");
+    assert_eq!(due(), before, "it ends when it would have ended");
     node.stop().await;
 }

@@ -32,18 +32,9 @@ impl View {
         self.state.read().next_due(group, topic)
     }
 
-    /// Clients with confirmed auto-renewed deliveries that expire by `until`; see
-    /// `State::renewal_candidates`.
-    pub fn renewal_candidates(
-        &self,
-        until: Timestamp,
-        most: usize,
-        trusted_since: impl Fn(&ClientId) -> Timestamp,
-    ) -> Vec<RenewalCandidate> {
-        let mut candidates =
-            self.list_deliveries(|state, group| state.renewals_of(group, until, &trusted_since));
-        candidates.truncate(most);
-        candidates
+    /// Clients with confirmed auto-renewed deliveries that expire by `until`.
+    pub fn renewal_candidates(&self, until: Timestamp) -> Vec<RenewalCandidate> {
+        self.list_deliveries(|state, group| state.renewals_of(group, until))
     }
 
     /// Whether a receive call with this attempt id would repeat an earlier call's deliveries.

@@ -33,7 +33,6 @@ pub(crate) const READ_COUNTS: u32 = 6;
 /// From this level on, messages share in-flight records, and each consumer group has its own budget.
 pub(crate) const SHARED_RECORDS: u32 = 2;
 
-/// From this level on, a classic message may need a command of over 8 MiB, and a retry records its
 /// From this level on, consume queue entries have the checksum of their message.
 pub(crate) const MESSAGE_CHECKSUMS: u32 = 6;
 

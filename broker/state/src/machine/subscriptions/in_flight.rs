@@ -34,7 +34,7 @@ impl Record {
     }
 
     fn unrenewed_for(&self) -> Option<ClientSlot> {
-        self.delivery.is_unconfirmed(Timestamp(u64::MAX)).then_some(self.client)
+        self.delivery.is_unconfirmed().then_some(self.client)
     }
 
     fn attempt_id(&self) -> Option<u64> {

@@ -27,7 +27,7 @@ impl InFlightApplier<'_> {
         for (queue, offset) in held {
             let place = InFlightKey { group, topic, queue, offset };
             let delivery = self.subscriptions.find(&place).expect("it is held").delivery;
-            if delivery.is_unconfirmed(c.trusted_since) {
+            if delivery.is_unconfirmed() && delivery.since < c.trusted_since {
                 continue;
             }
             let due = requested.min(delivery.since.plus(AUTO_RENEW_TOTAL));
@@ -44,7 +44,7 @@ impl InFlightApplier<'_> {
 
 #[cfg(test)]
 mod tests {
-    use proto::{ClientId, QueueId, Timestamp};
+    use proto::{QueueId, Timestamp};
 
     use super::*;
     use crate::machine::apply::script::{Script, group, handle, message, pick, pop, renew, topic};
@@ -68,7 +68,7 @@ mod tests {
     }
 
     fn renewal_candidates(script: &Script, until: u64) -> Vec<(u32, String, u64)> {
-        let found = script.state.renewal_candidates(Timestamp(until), 100, |_| Timestamp(0));
+        let found = script.state.renewals_of(&group(), Timestamp(until));
         found.iter().map(|h| (h.queue.0, h.client.to_string(), h.due.0)).collect()
     }
 
@@ -122,23 +122,23 @@ mod tests {
     #[test]
     fn the_leader_is_told_whom_to_renew_for() {
         let mut script = held();
-        assert_eq!(renewal_candidates(&script, 59_999), []);
-        let all = [
-            (0, "worker".into(), 60_000),
-            (0, "other".into(), 60_000),
-            (1, "worker".into(), 60_000),
-        ];
-        let mut found = renewal_candidates(&script, 60_000);
+        assert_eq!(renewal_candidates(&script, u64::MAX), [], "none is confirmed");
+
+        for (client, queue) in [("worker", 0), ("other", 0), ("worker", 1)] {
+            script.at(1_000).execute(renew(client, queue, 60_000));
+        }
+        assert_eq!(renewal_candidates(&script, 60_999), []);
+        let mut found = renewal_candidates(&script, 61_000);
         found.sort();
-        let mut expected = all.to_vec();
-        expected.sort();
-        assert_eq!(found, expected);
+        let all = [
+            (0, "other".into(), 61_000),
+            (0, "worker".into(), 61_000),
+            (1, "worker".into(), 61_000),
+        ];
+        assert_eq!(found, all);
+
         script.at(50_000).execute(renew("worker", 1, 60_000));
-        assert_eq!(renewal_candidates(&script, 60_000).len(), 2);
-        assert_eq!(
-            script.state.renewal_candidates(Timestamp(60_000), 1, |_| Timestamp(0)).len(),
-            1
-        );
+        assert_eq!(renewal_candidates(&script, 61_000).len(), 2);
     }
 
     #[test]
@@ -151,12 +151,8 @@ mod tests {
             Outcome::Renewed { count: 1 }
         );
         script.at(20_000).pops(auto(pick(0, 1..2, &[1])));
-        let doubtful =
-            |client: &ClientId| Timestamp(if client.as_str() == "worker" { 20_001 } else { 0 });
         // The first delivery is confirmed, because a leader has already renewed it.
-        let held = script.state.renewal_candidates(Timestamp(80_000), 9, doubtful);
-        assert_eq!(held.iter().map(|h| h.due.0).collect::<Vec<_>>(), [75_000]);
-        assert_eq!(held[0].trusted_since, Timestamp(20_001));
+        assert_eq!(renewal_candidates(&script, 80_000), [(0, "worker".into(), 75_000)]);
         let Command::Renew(requested) = renew("worker", 0, 60_000) else { unreachable!() };
         let requested = Renew { trusted_since: Timestamp(20_001), ..requested };
         let script = &mut script.restarted();

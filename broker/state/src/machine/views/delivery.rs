@@ -71,9 +71,6 @@ pub struct RenewalCandidate {
     pub client: ClientId,
     /// The earliest deadline among them.
     pub due: Timestamp,
-    /// The caller's value for this client. Earlier deliveries that were never renewed are
-    /// unconfirmed.
-    pub trusted_since: Timestamp,
 }
 
 impl State {
@@ -298,32 +295,9 @@ impl State {
         subscription.in_flight.replayable(attempt_id, slot).next().is_some()
     }
 
-    /// Up to `limit` clients and queues with auto-renewed deliveries that expire at or before
-    /// `until`. Each needs a `Renew` if its client is alive. Unconfirmed deliveries are left out:
-    /// `trusted_since` returns the time from which a client's receive responses are known to have
-    /// been sent.
-    #[must_use]
-    pub fn renewal_candidates(
-        &self,
-        until: Timestamp,
-        limit: usize,
-        trusted_since: impl Fn(&ClientId) -> Timestamp,
-    ) -> Vec<RenewalCandidate> {
-        let holders = self.subscriptions.records_by_group().keys();
-        let groups = holders.map(|id| self.catalog.groups.name(*id));
-        groups
-            .flat_map(|group| self.renewals_of(group, until, &trusted_since))
-            .take(limit)
-            .collect()
-    }
-
-    /// The [`State::renewal_candidates`] of one consumer group.
-    pub fn renewals_of(
-        &self,
-        group: &ConsumerGroup,
-        until: Timestamp,
-        trusted_since: impl Fn(&ClientId) -> Timestamp,
-    ) -> Vec<RenewalCandidate> {
+    /// The clients and queues with confirmed, auto-renewed deliveries that expire at or before
+    /// `until`. Each needs a `Renew` if its client is alive.
+    pub fn renewals_of(&self, group: &ConsumerGroup, until: Timestamp) -> Vec<RenewalCandidate> {
         let Some(id) = self.catalog.groups.id(group) else { return Vec::new() };
 
         let mut found = BTreeMap::new();
@@ -331,24 +305,19 @@ impl State {
             for (queue, _, record) in subscription.in_flight.expiring_renewals(until) {
                 let delivery = &record.delivery;
                 let longest = delivery.since.plus(proto::limits::AUTO_RENEW_TOTAL);
-                if !delivery.auto_renew || delivery.due >= longest {
-                    continue;
-                }
-                let trusted = trusted_since(self.subscriptions.client(record.client));
-                if !delivery.is_unconfirmed(trusted) {
+                if delivery.auto_renew && !delivery.is_unconfirmed() && delivery.due < longest {
                     // The first one visited has the earliest deadline.
-                    found.entry((topic, queue, record.client)).or_insert((delivery.due, trusted));
+                    found.entry((topic, queue, record.client)).or_insert(delivery.due);
                 }
             }
         }
 
-        let holding = |((topic, queue, client), (due, trusted_since))| RenewalCandidate {
+        let holding = |((topic, queue, client), due)| RenewalCandidate {
             group: group.clone(),
             topic: self.catalog.topics.get(topic).name().clone(),
             queue,
             client: self.subscriptions.client(client).clone(),
             due,
-            trusted_since,
         };
         found.into_iter().map(holding).collect()
     }

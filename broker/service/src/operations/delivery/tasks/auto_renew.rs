@@ -45,16 +45,16 @@ async fn round(ops: &Arc<DeliveryOps>, leading_since: Instant) {
 
 /// Renews the deliveries of live clients that expire by `until`.
 async fn renew_all(ops: &Arc<DeliveryOps>, until: Timestamp, lives: impl Fn(&ClientId) -> bool) {
-    // A delivery is first renewed by its confirmation, in `confirm.rs`.
-    let trusted_since = |_: &ClientId| Timestamp(u64::MAX);
     // The in-flight limits bound them. A limit here would be taken up by clients that are gone.
-    let held = ops.view.renewal_candidates(until, usize::MAX, trusted_since);
+    let held = ops.view.renewal_candidates(until);
     let living = held.into_iter().filter(|held| lives(&held.client));
     stream::iter(living).for_each_concurrent(MAX_CONCURRENT, |held| renew(ops, held)).await;
 }
 
 async fn renew(ops: &Arc<DeliveryOps>, held: RenewalCandidate) {
-    let RenewalCandidate { group, topic, queue, client, trusted_since, .. } = held;
+    let RenewalCandidate { group, topic, queue, client, .. } = held;
+    // A delivery is first renewed by its confirmation, in `confirm.rs`.
+    let trusted_since = Timestamp(u64::MAX);
     let invisible_ms = millis(AUTO_RENEW_INVISIBLE);
     let renew = Command::Renew(Renew { group, topic, queue, client, trusted_since, invisible_ms });
     match ops.replica.propose(&renew, Instant::now() + PROPOSAL_TIMEOUT).await {

@@ -71,11 +71,11 @@ impl Delivery {
         self.attempt.saturating_sub(suspended.into())
     }
 
-    /// Whether the delivery may not have reached its client: it is auto-renewed, was made before
-    /// `trusted_since`, and has never been renewed.
-    pub fn is_unconfirmed(&self, trusted_since: Timestamp) -> bool {
+    /// Whether the delivery may not have reached its client: it is auto-renewed, and has never been
+    /// renewed.
+    pub fn is_unconfirmed(&self) -> bool {
         let first_end = self.since.plus(proto::limits::AUTO_RENEW_INVISIBLE);
-        self.auto_renew && self.since < trusted_since && self.due <= first_end
+        self.auto_renew && self.due <= first_end
     }
 }
 
