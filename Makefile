@@ -1,5 +1,6 @@
-# Each target works on a fresh Debian or Ubuntu machine with a Rust toolchain, and installs what else
-# it needs. The builds are explained in docs/decisions/0001-one-build-profile.md.
+# Each target works on a fresh Debian or Ubuntu machine with the languages of docs/develop/building.md,
+# and installs what else it needs.
+# The builds are explained in docs/decisions/0001-one-build-profile.md.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c

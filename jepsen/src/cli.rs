@@ -162,7 +162,6 @@ enum Format {
 }
 
 /// Parses the command line and runs the subcommand.
-#[must_use]
 pub fn main() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,

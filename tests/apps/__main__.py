@@ -1,7 +1,7 @@
 """Runs whole applications against RaftMQ, and compares them with RaftMQ 0.1.3 and RocketMQ 5.5.
 
 Each system runs in a network namespace that has only the loopback interface, and all run at the
-same time. Needs Python 3.11, unshare, ip, HAProxy, a JDK 17 or later, Maven and Go.
+same time. Needs Python 3.15, unshare, ip, HAProxy, a JDK 25 or later, Maven and Go.
 """
 
 import argparse

@@ -139,7 +139,7 @@ class RunningConsumer:
         for step in steps:
             match step:
                 case Start():
-                    _keep_starting(lambda: self._start(step), self._history, self._log.errors)
+                    _keep_starting(partial(self._start, step), self._history, self._log.errors)
                 case Stop():
                     self._stop(self._instances.pop(0))
                 case Kill():

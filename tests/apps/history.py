@@ -12,7 +12,7 @@ class Message:
     number: int
 
     @classmethod
-    def parse(cls, body: str) -> "Message":
+    def parse(cls, body: str) -> Message:
         topic, _, number = body.partition("/")
         return cls(topic, int(number))
 

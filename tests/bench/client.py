@@ -179,6 +179,7 @@ def run_tool(cluster: Cluster, *words: object, seconds: float = 0) -> str:
         text=True,
         capture_output=True,
         timeout=seconds + TIMEOUT_SECONDS,
+        check=False,
     )
     if done.returncode:
         raise Failed(done.stderr.strip())

@@ -1,7 +1,7 @@
 """Benchmarks many topics, each with a live classic consumer group, on three replicas.
 
 Measures a steady phase, a kill of the leader and a restart of all consumers, in a network namespace
-that has only the loopback interface. Needs unshare, ip, a JDK 17 or later and Maven.
+that has only the loopback interface. Needs unshare, ip, a JDK 25 or later and Maven.
 Prints Markdown. See docs/testing/company-benchmark.md.
 """
 

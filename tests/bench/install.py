@@ -16,9 +16,10 @@ def build(project: str, work: Path, *goals: str) -> None:
     sources = [PROJECTS / project / "pom.xml", *sorted((PROJECTS / project).rglob("*.java"))]
     digest = hashlib.sha256(b"".join(map(Path.read_bytes, sources))).hexdigest()
     stamp = out / "digest"
-    if stamp.exists() and stamp.read_text() == digest:
-        if all(map(os.path.exists, class_path(project, work).split(":")[1:])):
-            return
+    is_current = stamp.exists() and stamp.read_text() == digest
+    if is_current and all(map(os.path.exists, class_path(project, work).split(":")[1:])):
+        return
+
     stamp.unlink(missing_ok=True)
     command = ["mvn", "-q", "-B", "-f", str(PROJECTS / project), f"-Dout={out}", *goals]
     command += ["dependency:build-classpath", f"-Dmdep.outputFile={out / 'classpath'}"]

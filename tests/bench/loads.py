@@ -16,7 +16,7 @@ class Load:
     spread: int | None = None
     queues: int = 8
     # The load that writes the messages which this one reads.
-    backlog: "Load | None" = None
+    backlog: Load | None = None
     # Of a load that writes a backlog: its size as a part of --backlog.
     share: float = 1
     cold: bool = False

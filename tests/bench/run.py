@@ -1,7 +1,7 @@
 """Benchmarks RaftMQ beside its peers, in alternating rounds: three replicas, bodies of 1 KiB.
 
 Installs the peers, then enters a network namespace that has only the loopback interface, because
-RocketMQ binds to all interfaces. Needs unshare, ip, a JDK 17 or later, Maven, and Go for NATS.
+RocketMQ binds to all interfaces. Needs unshare, ip, a JDK 25 or later, Maven, and Go for NATS.
 Prints Markdown, and keeps the results so far in WORK/results.md. See docs/testing/benchmarks.md.
 """
 

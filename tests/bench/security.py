@@ -23,7 +23,7 @@ class SecurityFiles:
     directory: Path
 
     @staticmethod
-    def create(cluster: Cluster, binaries: Path) -> "SecurityFiles":
+    def create(cluster: Cluster, binaries: Path) -> SecurityFiles:
         directory = cluster.directory / "security"
         run_tool(cluster, binaries / "mqadmin", "initSecurity", "--dir", directory, "--hosts", HOST)
         files = SecurityFiles(directory)

@@ -15,7 +15,7 @@ class Case(NamedTuple):
     system: str
     load: str
 
-    def on_baseline(self) -> "Case":
+    def on_baseline(self) -> Case:
         """A peer's case stays as it is."""
         return self._replace(system=raftmq.BASELINES.get(self.system, self.system))
 

@@ -1,6 +1,6 @@
 """Benchmarks tiered storage on three replicas against MinIO.
 
-Runs in a network namespace that has only the loopback interface. Needs unshare, ip, curl, a JDK 17
+Runs in a network namespace that has only the loopback interface. Needs unshare, ip, curl, a JDK 25
 or later and Maven. Prints Markdown. See docs/testing/scale.md.
 """
 

@@ -32,7 +32,7 @@ class Counters(NamedTuple):
     written: float = 0
     memory: float = 0
 
-    def since(self, earlier: "Counters") -> "Counters":
+    def since(self, earlier: Counters) -> Counters:
         return Counters(*(now - then for now, then in zip(self, earlier)))
 
 
@@ -58,7 +58,7 @@ class Usage:
         """The part of the machine that all other processes took."""
         return max(self.other_cpu, 0) / self.seconds / (os.cpu_count() or 1)
 
-    def plus(self, other: "Usage") -> "Usage":
+    def plus(self, other: Usage) -> Usage:
         return Usage(
             self.server_cpu + other.server_cpu,
             self.client_cpu + other.client_cpu,
@@ -79,7 +79,7 @@ class Snapshot:
         self._machine = machine_cpu()
         self._time = time.monotonic()
 
-    def since(self, earlier: "Snapshot") -> Usage:
+    def since(self, earlier: Snapshot) -> Usage:
         servers = {pid: now.since(earlier.servers[pid]) for pid, now in self.servers.items()}
         replicas = [servers[pid] for pid in self._replicas]
         client = self._client.since(earlier._client)

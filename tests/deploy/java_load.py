@@ -41,28 +41,28 @@ class Load:
         self.queued: dict[str, list[Event]] = defaultdict(list)
         self.failures: list[str] = []
 
-    def classic(self, version: str, *clients: str) -> "Load":
+    def classic(self, version: str, *clients: str) -> Load:
         self.clients.update(clients)
         return self._start(version, [f"-Dclients={','.join(clients)}", f"-Dgroup={self.name}", "FaultLoad", self.address, self.topic])
 
-    def grpc(self) -> "Load":
+    def grpc(self) -> Load:
         self.clients.add("grpc")
         return self._start("grpc", ["Client", "produce", "--endpoints", self.address, "--topic", self.topic, "--interval-ms", "25"])
 
-    def grpc_consumer(self) -> "Load":
+    def grpc_consumer(self) -> Load:
         self.clients.add("grpc-push")
         return self._start("grpc", ["Client", "push", "--endpoints", self.address, "--topic", self.topic, "--group", self.topic])
 
-    def go(self, *clients: str) -> "Load":
+    def go(self, *clients: str) -> Load:
         self.clients.update(clients)
         user = [key.split("=", 1)[1] for key in self.keys]
         return self._run([*self.prefix, CACHE / "clients/go-load", self.address, *user, self.topic, self.name, *clients])
 
-    def _start(self, build: str, arguments: list[str]) -> "Load":
+    def _start(self, build: str, arguments: list[str]) -> Load:
         built = CACHE / "clients" / build
         return self._run([*self.java, "-cp", f"{built}/classes:{built}/dependency/*", *arguments])
 
-    def _run(self, command: Command) -> "Load":
+    def _run(self, command: Command) -> Load:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         self.processes.append(process)
         threading.Thread(target=self._read, args=[process], daemon=True).start()
@@ -83,7 +83,7 @@ class Load:
                     case {"event": "failed"} | [_, _, "failed", *_]:
                         self.failures.append(f"{time.strftime('%T')} {line}")
 
-    def settle(self) -> "Load":
+    def settle(self) -> Load:
         """Waits until every client makes progress, and each consumer has all acknowledged messages."""
         wanted = {client: len(self.done[client]) + 40 for client in self.clients}
         for client, count in wanted.items():

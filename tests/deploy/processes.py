@@ -5,7 +5,6 @@ import subprocess
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 CACHE = Path(os.environ["DEPLOY_DIR"])
 WORK = CACHE / "run"
@@ -13,7 +12,6 @@ ARCHIVE = WORK / "archive"
 TIMEOUT_SECONDS = 300
 
 Command = Sequence[str | Path]
-T = TypeVar("T")
 
 
 class CommandError(Exception):
@@ -27,7 +25,7 @@ def run(*command: str | Path, stdin: str = "") -> str:
     return done.stdout
 
 
-def eventually(what: str, probe: Callable[[], T], seconds: float = 120) -> T:
+def eventually[T](what: str, probe: Callable[[], T], seconds: float = 120) -> T:
     """Returns the probe's first true result."""
     deadline, last = time.monotonic() + seconds, ""
     while time.monotonic() < deadline:

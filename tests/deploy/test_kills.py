@@ -80,7 +80,7 @@ class Kills(unittest.TestCase):
     def settle(self):
         """Waits until every queue has got new messages, and every consumer has all that were acknowledged."""
         start = time.monotonic()
-        sent = lambda: QueueHistory(self.sends.queued["async"])  # noqa: E731
+        sent = lambda: QueueHistory(self.sends.queued["async"])
         eventually("all queues get messages", lambda: len(sent().queues_since(start)) == 2 * QUEUES)
         wanted = sent().positions()
         for name in self.consumers:

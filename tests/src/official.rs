@@ -122,7 +122,7 @@ pub fn java_class_path() -> String {
 pub(crate) fn install_python(sources: &Path, directory: PathBuf) -> PathBuf {
     let requirements = sources.join("requirements.txt");
     once(&directory, &requirements, || {
-        let hint = "install python3-venv and python3-pip (make test does on Debian)";
+        let hint = "Python 3.15 is needed, with venv and pip";
         run(Command::new("python3").args(["-m", "venv"]).arg(&directory), hint);
         let mut pip = Command::new(directory.join("bin/python"));
         pip.args(["-m", "pip", "install", "--quiet", "-r"]).arg(&requirements);
@@ -138,10 +138,7 @@ pub(crate) fn install_node(sources: &Path, directory: PathBuf) -> PathBuf {
         }
         let mut npm = Command::new("npm");
         npm.args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"]).current_dir(&directory);
-        run(
-            &mut npm,
-            "install nodejs and npm (make test does on Debian); the npm registry must be reachable",
-        );
+        run(&mut npm, "Node.js 26 is needed; the npm registry must be reachable");
     });
     directory
 }
@@ -178,7 +175,7 @@ pub(crate) fn build_go(sources: &Path, directory: PathBuf) -> PathBuf {
     let mut build = Command::new("go");
     build.args(["build", "-o"]).arg(directory.join("client")).arg(".").current_dir(sources);
     build.env("CGO_ENABLED", "0");
-    let hint = "Go 1.24 or later is needed; the Go module proxy must be reachable";
+    let hint = "Go 1.27 or later is needed; the Go module proxy must be reachable";
     once(&directory, module, || run(&mut build, hint));
     directory
 }

@@ -12,7 +12,7 @@ LINTERS = {
     "pom.xml": "find src -name '*.java' | xargs javac -Xlint:all,-path,-classfile -Werror -proc:none"
     " -cp 'target/dependency/*' -d target/linted",
     "go.mod": "go vet ./...; gofmt -d . | diff /dev/null -",
-    "requirements.txt": ".venv/bin/pip install -q ruff==0.14.0; .venv/bin/ruff check -q --no-cache ./*.py",
+    "requirements.txt": ".venv/bin/pip install -q ruff==0.17.8; .venv/bin/ruff check -q --no-cache ./*.py",
 }
 
 

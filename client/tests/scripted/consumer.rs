@@ -333,7 +333,7 @@ async fn ordered_messages_wait_for_each_other_within_their_group() {
             async move {
                 let fails = &message.body()[..] == b"4"
                     && left
-                        .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1))
+                        .try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1))
                         .is_ok();
                 see.add(format!("{}{}", body(&message), if fails { "!" } else { "" }));
                 if fails { ConsumeResult::Failure } else { ConsumeResult::Success }

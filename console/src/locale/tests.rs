@@ -39,7 +39,7 @@ fn parse(template: &str) -> (String, String) {
 /// String literals that begin like a sentence, or that are passed to a translating function.
 fn texts(code: &str) -> Vec<String> {
     let parts: Vec<&str> = code.split('"').collect();
-    let literals = parts.chunks_exact(2).filter_map(|pair| {
+    let literals = parts.as_chunks::<2>().0.iter().filter_map(|pair| {
         let callee = pair[0].trim_end().strip_suffix('(').unwrap_or_default();
         let callee = callee.rsplit(|c: char| !(c.is_alphanumeric() || "_.".contains(c))).next()?;
         let text = pair[1].trim_start_matches('#').split('@').next()?;

@@ -103,7 +103,7 @@ fn out_of_order_packets(tools: &Tools, index: usize) -> Result<u64> {
 /// Reads a counter from a table in which each line of values follows a line of names.
 fn counter(table: &str, wanted: &str) -> Option<u64> {
     let lines: Vec<&str> = table.lines().collect();
-    lines.chunks_exact(2).find_map(|pair| {
+    lines.as_chunks::<2>().0.iter().find_map(|pair| {
         let column = pair[0].split_whitespace().position(|name| name == wanted)?;
         pair[1].split_whitespace().nth(column)?.parse().ok()
     })

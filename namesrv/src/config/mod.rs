@@ -21,17 +21,11 @@ pub enum ConfigError {
     #[error(transparent)]
     Layer(#[from] LayerError),
     #[error("{0}")]
-    Parse(Box<figment::Error>),
+    Parse(#[from] figment::Error),
     #[error("{key} = {value:?}: {why}")]
     Invalid { key: &'static str, value: String, why: String },
     #[error("tls.certificates and tls.key are needed together")]
     HalfTls,
-}
-
-impl From<figment::Error> for ConfigError {
-    fn from(error: figment::Error) -> Self {
-        Self::Parse(Box::new(error))
-    }
 }
 
 impl From<InvalidSetting> for ConfigError {

@@ -1,7 +1,6 @@
 //! Each rule at its limit and one over.
 
 use proptest::prelude::*;
-use prost::Message as _;
 
 use super::*;
 

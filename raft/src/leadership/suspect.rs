@@ -41,7 +41,6 @@ impl SuspectFlag {
         self.0.load(Ordering::Acquire)
     }
 
-    #[allow(clippy::result_large_err, reason = "tonic's own error type")]
     pub(crate) fn may_vote(&self) -> Result<(), Status> {
         if self.is_suspect() {
             return Err(Status::failed_precondition(

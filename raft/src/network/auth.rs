@@ -180,7 +180,6 @@ impl Credentials {
         self.verify(request.metadata(), peer, method)
     }
 
-    #[allow(clippy::result_large_err, reason = "tonic's own error type")]
     fn verify(&self, metadata: &MetadataMap, peer: Peer, method: Method) -> Result<NodeId, Status> {
         let claim = Claim::read(metadata, method)?;
         self.check_secret(&claim, metadata, peer)?;
@@ -246,7 +245,6 @@ fn versions_text(versions: Versions) -> String {
     format!("{}-{}", versions.oldest(), versions.newest())
 }
 
-#[allow(clippy::result_large_err, reason = "tonic's own error type")]
 fn versions_in(metadata: &MetadataMap) -> Result<Versions, Status> {
     let advertised = metadata.get(WIRE).and_then(|value| value.to_str().ok()?.split_once('-'));
     let read = advertised.and_then(|(oldest, newest)| {
@@ -281,7 +279,6 @@ struct Claim {
 }
 
 impl Claim {
-    #[allow(clippy::result_large_err, reason = "tonic's own error type")]
     fn read(metadata: &MetadataMap, method: Method) -> Result<Claim, Status> {
         let text = |name: &'static str| {
             let value = metadata.get(name).and_then(|value| value.to_str().ok());

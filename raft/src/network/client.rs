@@ -1,5 +1,7 @@
 //! The RPC client through which openraft calls other replicas.
 
+#![expect(clippy::result_large_err, reason = "openraft's own error type")]
+
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::Future;
@@ -167,7 +169,6 @@ impl Client {
         })
     }
 
-    #[allow(clippy::result_large_err, reason = "openraft's own error type")]
     fn vote_result(
         &self,
         response: rpc::VoteResponse,
@@ -220,7 +221,6 @@ impl Client {
     }
 
     /// Decodes the response to `request`, and records it if it acknowledges this leader's term.
-    #[allow(clippy::result_large_err, reason = "openraft's own error type")]
     fn append_result(
         &self,
         request: RequestId,

@@ -35,6 +35,7 @@ pub(super) struct PositionSearch {
 impl PositionSearch {
     /// The outcome of `step`, if it can be found by sending requests without entries. `applied`
     /// stands in for the commit index, which openraft sends only once this leader has committed.
+    #[expect(clippy::result_large_err, reason = "openraft's own error type")]
     pub(super) async fn outcome<F: Future<Output = Result<Outcome, RPCError<TypeConfig>>>>(
         &mut self,
         step: &Append,

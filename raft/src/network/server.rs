@@ -162,7 +162,6 @@ impl Server {
     /// Rejects a caller that has diverged, or was removed but does not know it yet. It must not
     /// disrupt elections, nor repair its log from another history. A superseded node takes only a
     /// `vote` in a later epoch, by which its region can be resumed.
-    #[allow(clippy::result_large_err, reason = "tonic's own error type")]
     fn check_member(&self, caller: NodeId, vote: Option<rpc::Vote>) -> Result<(), Status> {
         if self.local.applied_members.has_removed(caller) {
             return Err(Status::failed_precondition("the caller was removed from the group"));

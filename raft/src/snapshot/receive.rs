@@ -206,7 +206,6 @@ async fn next(messages: &mut Streaming<rpc::SnapshotRequest>) -> Result<Step, St
     message.step.ok_or_else(|| Status::invalid_argument("no step"))
 }
 
-#[allow(clippy::result_large_err, reason = "tonic's own error type")]
 pub(crate) fn read_offer(offer: rpc::SnapshotOffer) -> Result<Offer, Status> {
     let manifest = offer.manifest.ok_or_else(|| Status::invalid_argument("no manifest"))?;
     let manifest = Manifest::from_message(manifest).map_err(|error| status(&error))?;

@@ -6,8 +6,7 @@
   <artifactId>classic-spring-client</artifactId>
   <version>0.1.0</version>
   <properties>
-    <maven.compiler.source>17</maven.compiler.source>
-    <maven.compiler.target>17</maven.compiler.target>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <!-- The tests set both. -->
     <rocketmq.version>2.3.5</rocketmq.version>

@@ -82,7 +82,7 @@ class Systemd(unittest.TestCase):
     def edit(self, path, script):
         """Edits a file with sed, and returns the function that undoes it."""
         self.guest.shell(f"sed -i.before '{script}' {path}; ! cmp -s {path} {path}.before")
-        undo = lambda: self.guest.shell(f"[ ! -e {path}.before ] || mv {path}.before {path}")  # noqa: E731
+        undo = lambda: self.guest.shell(f"[ ! -e {path}.before ] || mv {path}.before {path}")
         self.addCleanup(undo)
         return undo
 
@@ -318,7 +318,7 @@ class Systemd(unittest.TestCase):
         # Late by its name: the tests above expect one broker group.
         unit = f"{BROKER}@broker-b"
         template = f"/etc/systemd/system/{BROKER}@.service"
-        main_pid = lambda name: self.unit(name)["MainPID"]  # noqa: E731
+        main_pid = lambda name: self.unit(name)["MainPID"]
         first_pid = main_pid(BROKER)
         keepalived_pid = main_pid("keepalived")
 

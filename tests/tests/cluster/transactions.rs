@@ -387,8 +387,7 @@ async fn a_committed_body_is_written_once() {
     let written = Written::by(&cluster).await;
     let left = AtomicU32::new(u32::try_from(COUNT).expect("in range"));
     let commit_sequentially = async || {
-        while left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok()
-        {
+        while left.try_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok() {
             let (_, mut message) = producer.next_message();
             let system = message.system_properties.as_mut().expect("system properties");
             system.message_type = MessageType::Transaction.into();

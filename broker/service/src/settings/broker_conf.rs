@@ -301,7 +301,8 @@ impl Translation {
         peer_host: Option<String>,
         proxy: ProxyListeners,
     ) -> Result<(), LayerError> {
-        let own = Some(self.port("grpcServerPort", port)?).filter(|_| !proxy.are_all);
+        let own = self.port("grpcServerPort", port)?;
+        let own = (!proxy.are_all).then_some(own);
         let mut ports = Vec::new();
         for port in own.into_iter().chain(proxy.ports) {
             if !ports.contains(&port) {

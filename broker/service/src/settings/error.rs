@@ -33,7 +33,7 @@ pub enum ConfigError {
     },
     /// A value cannot be parsed.
     #[error("{0}")]
-    Parse(Box<figment::Error>),
+    Parse(#[from] figment::Error),
     /// A required setting is missing.
     #[error("{key} is needed: {hint}")]
     Missing {
@@ -75,12 +75,6 @@ fn without_credentials(text: &str) -> String {
         Some(format!("{scheme}://***@{host}"))
     });
     hidden.unwrap_or_else(|| text.to_owned())
-}
-
-impl From<figment::Error> for ConfigError {
-    fn from(error: figment::Error) -> Self {
-        ConfigError::Parse(Box::new(error))
-    }
 }
 
 impl From<InvalidSetting> for ConfigError {

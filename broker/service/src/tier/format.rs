@@ -97,7 +97,8 @@ pub(super) struct KeyPage {
 
 /// The ordinals in a key page that have this hash.
 pub(super) fn ordinals(page: &[u8], hash: u64) -> impl Iterator<Item = u32> {
-    let keys = page.chunks_exact(KEY_BYTES).map(|mut key| (key.get_u64(), key.get_u32()));
+    let entries = page.as_chunks::<KEY_BYTES>().0.iter().map(<[u8; _]>::as_slice);
+    let keys = entries.map(|mut key| (key.get_u64(), key.get_u32()));
     keys.filter(move |key| key.0 == hash).map(|(_, ordinal)| ordinal)
 }
 

@@ -232,7 +232,7 @@ declare! {
         },
         audit: |r| {
             let change = Change::group("SkipRetries", Subject::Task, &r.group);
-            Vec::from_iter(Some(change).filter(|_| !r.dry_run))
+            Vec::from_iter((!r.dry_run).then_some(change))
         },
         // A retry would not count those that the first attempt skipped.
         is_idempotent: |r| r.dry_run,
@@ -310,7 +310,7 @@ declare! {
         permissions: |r| [Permission::topic(&r.topic, DELETE)],
         audit: |r| {
             let change = Change::new("PurgeMessages", Subject::Task, "Topic", &r.topic);
-            Vec::from_iter(Some(change).filter(|_| !r.dry_run))
+            Vec::from_iter((!r.dry_run).then_some(change))
         },
         // A retry would not count the messages that the first attempt deleted.
         is_idempotent: |r| r.dry_run,

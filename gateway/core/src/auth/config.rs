@@ -87,7 +87,7 @@ pub fn read_initial_user(path: &Path) -> Result<Record, InvalidSetting> {
     let scalars = scalars(&encoding_rs::UTF_8.decode(&bytes).0)
         .map_err(|error| invalid(format!("invalid YAML in line {}", error.marker().line())))?;
     let text = |key: &str| {
-        let entry = scalars.chunks_exact(2).find(|entry| entry[0] == key);
+        let entry = scalars.as_chunks::<2>().0.iter().find(|entry| entry[0] == key);
         let value = &entry.ok_or_else(|| invalid(format!("{key} is missing")))?[1];
         if value.contains(char::REPLACEMENT_CHARACTER) {
             return Err(invalid(format!("{key} is not valid text; save the file as UTF-8")));

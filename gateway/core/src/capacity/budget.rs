@@ -48,7 +48,7 @@ impl Lease {
     /// budget may exceed it.
     pub fn grow(&mut self, bytes: usize) -> bool {
         let Budget { used, bound } = &*self.budget;
-        let grown = used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
+        let grown = used.try_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
             let after = used.checked_add(bytes)?;
             (used == self.bytes || after <= *bound).then_some(after)
         });

@@ -10,12 +10,12 @@ use std::fs::Metadata;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, Generation, INodeNo,
-    LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyData, ReplyDirectory, ReplyEmpty,
-    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    Errno, FileAttr, FileHandle, FileType, Filesystem, Generation, INodeNo, LockOwner, OpenFlags,
+    Owner, RenameFlags, ReplyAttr, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen,
+    ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{FallocateFlags, Mode};
@@ -75,6 +75,10 @@ impl Server {
     }
 }
 
+fn permissions(mode: fuser::Mode) -> Mode {
+    Mode::from_raw_mode(mode.bits().into())
+}
+
 fn reply_empty(result: Result<(), Errno>, reply: ReplyEmpty) {
     match result {
         Ok(()) => reply.ok(),
@@ -115,27 +119,17 @@ impl Filesystem for Server {
         &self,
         _: &Request,
         file: INodeNo,
-        mode: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<TimeOrNow>,
-        _: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
         _: bool,
         reply: ReplyAttr,
     ) {
         let set = self.with(|volume| {
-            if let Some(size) = size {
+            if let Some(size) = changes.size {
                 volume.resize(file.0, size)?;
             }
-            if let Some(mode) = mode {
-                volume.set_mode(file.0, Mode::from_raw_mode(mode))?;
+            if let Some(mode) = changes.mode {
+                volume.set_mode(file.0, permissions(mode))?;
             }
             volume.metadata(file.0)
         });
@@ -147,16 +141,18 @@ impl Filesystem for Server {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        kind: FileType,
+        mode: fuser::Mode,
+        _: fuser::Mode,
         _: u32,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        if rustix::fs::FileType::from_raw_mode(mode) != rustix::fs::FileType::RegularFile {
+        if kind != FileType::RegularFile {
             return reply.error(Errno::EPERM);
         }
-        let mode = Mode::from_raw_mode(mode);
+        let mode = permissions(mode);
         reply_entry(self.with(|volume| volume.create(parent.0, name, mode)), reply);
     }
 
@@ -165,12 +161,13 @@ impl Filesystem for Server {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        mode: fuser::Mode,
+        _: fuser::Mode,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        let mode = Mode::from_raw_mode(mode);
+        let mode = permissions(mode);
         reply_entry(self.with(|volume| volume.make_directory(parent.0, name, mode)), reply);
     }
 
@@ -253,10 +250,10 @@ impl Filesystem for Server {
         _: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: fuser::FallocateFlags,
         reply: ReplyEmpty,
     ) {
-        let flags = FallocateFlags::from_bits_retain(mode.cast_unsigned());
+        let flags = FallocateFlags::from_bits_retain(mode.bits().cast_unsigned());
         reply_empty(self.with(|volume| volume.allocate(file.0, flags, offset, length)), reply);
     }
 

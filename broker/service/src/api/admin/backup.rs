@@ -49,7 +49,6 @@ impl BackupService {
         BackupService { broker, cluster }
     }
 
-    #[allow(clippy::result_large_err, reason = "tonic's own error type")]
     fn check_name(&self, asked: &str) -> Result<(), Status> {
         let name = self.broker.name().as_str();
         if asked != name {
@@ -194,7 +193,6 @@ async fn busy(responses: ResponseSender) {
     }
 }
 
-#[allow(clippy::result_large_err, reason = "tonic's own error type")]
 fn response(step: Step) -> Result<TakeResponse, Status> {
     Ok(TakeResponse { step: Some(step) })
 }

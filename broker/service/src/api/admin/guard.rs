@@ -28,7 +28,6 @@ impl Guard {
 
     /// # Errors
     /// UNAUTHENTICATED if the call requires an operator and has no valid token.
-    #[allow(clippy::result_large_err, reason = "tonic's own error type")]
     fn admit(&self, request: &http::Request<Body>) -> Result<(), Status> {
         let Some(secret) = &self.secret else { return Ok(()) };
         let path = request.uri().path();

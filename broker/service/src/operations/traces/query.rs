@@ -155,7 +155,7 @@ impl Search<'_> {
     /// Adds the events that name an entry by its offset. `origin` is the earliest one with its id.
     async fn add_ranges(&mut self, topic_id: u32, origin: &TraceEvent) -> Result<(), Error> {
         let offset = origin.offset();
-        let only_group = Some(&origin.group).filter(|_| origin.kind() == Kind::Resent);
+        let only_group = (origin.kind() == Kind::Resent).then_some(&origin.group);
         for key in trace::offset_keys(topic_id, origin.queue_id, offset) {
             for record in self.records(key, origin.time_ms).await? {
                 let holds_entry = record.topic_id == topic_id

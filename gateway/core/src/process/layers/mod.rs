@@ -81,13 +81,13 @@ pub enum LayerError {
     },
     /// The file is malformed, or has an unsupported entry.
     #[error("{0}")]
-    Parse(Box<figment::Error>),
+    Parse(figment::Error),
 }
 
 impl LayerError {
     /// An error that is fully described by `text`.
     pub fn message(text: String) -> Self {
-        Self::Parse(Box::new(text.into()))
+        Self::Parse(text.into())
     }
 }
 
@@ -133,7 +133,7 @@ impl Layers {
         let text = read_text(path)?;
         let file = path.display().to_string();
         let malformed = |why: String| LayerError::message(format!("{file}: {why}"));
-        let document = toml_edit::ImDocument::parse(text.as_str())
+        let document = toml_edit::Document::parse(text.as_str())
             .map_err(|error| malformed(error.to_string()))?;
         let written: Value = Figment::from(Toml::string(&text))
             .extract()
@@ -173,7 +173,7 @@ impl Layers {
     pub fn extract<T: Serialize + DeserializeOwned>(
         &self,
         defaults: &T,
-    ) -> Result<T, Box<figment::Error>> {
+    ) -> Result<T, figment::Error> {
         let figment = Figment::from(Serialized::defaults(defaults)).merge(&self.figment);
         figment.extract().map_err(|error| {
             let key = error.path.join(".");
@@ -192,7 +192,7 @@ impl Layers {
                     Some(_) => "expected text in quotes".to_owned(),
                 }
             };
-            Box::new(format!("{key}: {}", self.located(&key, why)).into())
+            format!("{key}: {}", self.located(&key, why)).into()
         })
     }
 

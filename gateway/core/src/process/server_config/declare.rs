@@ -170,7 +170,7 @@ pub trait ServerConfig: Table + Default + Serialize + DeserializeOwned {
     {
         let mut written = self.written().clone();
         Self::schema().take(layers, &mut written)?;
-        let mut merged = layers.extract(self).map_err(|error| *error)?;
+        let mut merged = layers.extract(self)?;
         merged.parse(&written);
         Ok(merged)
     }

@@ -148,7 +148,7 @@ pub(super) async fn invalid_topic_and_group_names_are_refused(env: &TestEnv<'_>)
     // The remoting protocol reserves this name, but gRPC does not.
     assert_eq!(try_receive(env, "DEFAULT_CONSUMER", &topic).await, Ok(()));
     let longest = "g".repeat(119);
-    let group = format!("{}{}", &env.name()[..1], &longest);
+    let group = format!("{}{}", &env.name()[..1], longest);
     assert_eq!(try_receive(env, &group, &topic).await, Ok(()), "120 letters are fine");
 }
 

@@ -43,7 +43,7 @@ impl DeliveryOps {
             let (delivery, holder) =
                 state.held_delivery(&poll.group, &poll.topic, due.queue, due.offset)?;
             if reports_failures {
-                return Some(attempt).filter(|_| !self.is_answered(&delivery, holder, poll));
+                return (!self.is_answered(&delivery, holder, poll)).then_some(attempt);
             }
 
             // A simple consumer that changes the invisible duration may only be asking for more time.

@@ -97,10 +97,11 @@ fn parse_value(value: &[u8]) -> Option<(Timestamp, Vec<DedupEntry>)> {
         return None;
     }
     let stamp = Timestamp(u64::from_be_bytes(stamp.try_into().ok()?));
-    Some((stamp, sends.chunks_exact(ENTRY_BYTES).map(parse_entry).collect()))
+    Some((stamp, sends.as_chunks().0.iter().map(parse_entry).collect()))
 }
 
-fn parse_entry(mut bytes: &[u8]) -> DedupEntry {
+fn parse_entry(bytes: &[u8; ENTRY_BYTES]) -> DedupEntry {
+    let mut bytes = bytes.as_slice();
     DedupEntry {
         id: bytes.get_u128(),
         topic: TopicId(bytes.get_u32()),

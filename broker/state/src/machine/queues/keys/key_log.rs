@@ -66,10 +66,8 @@ fn value(keys: &[KeyIndexEntry]) -> Vec<u8> {
 }
 
 fn parse_value(value: &[u8]) -> Option<impl Iterator<Item = KeyIndexEntry>> {
-    if !value.len().is_multiple_of(ENTRY_BYTES) {
-        return None;
-    }
-    Some(value.chunks_exact(ENTRY_BYTES).map(|mut bytes| KeyIndexEntry {
+    let (entries, []) = value.as_chunks::<ENTRY_BYTES>() else { return None };
+    Some(entries.iter().map(<[u8; _]>::as_slice).map(|mut bytes| KeyIndexEntry {
         topic: TopicId(bytes.get_u32()),
         hash: bytes.get_u64(),
         queue: QueueId(bytes.get_u32()),

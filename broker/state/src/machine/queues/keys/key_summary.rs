@@ -12,7 +12,7 @@
 
 use std::ops::ControlFlow;
 
-use bytes::{Buf, BufMut};
+use bytes::BufMut;
 
 use super::message_key::SUMMARY_TOPIC;
 use crate::machine::queues::keys;
@@ -80,7 +80,7 @@ pub(crate) fn places(kv: &dyn Kv, block: u64, topic: TopicId, hash: u64) -> Resu
     let below = keys::message_key::key(block, SUMMARY_TOPIC, u64::MAX, 0);
     let mut places = 0;
     kv.scan(Family::Keys, &from, &below, &mut |_, value| {
-        for entry in value.chunks_exact(4).map(|mut bytes| bytes.get_u32()) {
+        for entry in value.as_chunks().0.iter().copied().map(u32::from_be_bytes) {
             if entry > highest {
                 return Ok(ControlFlow::Break(()));
             }

@@ -100,10 +100,10 @@ pub(crate) fn load_part(
             return Ok(ControlFlow::Break(()));
         }
         let (_, topic) = parse_key(key)?;
-        if !value.len().is_multiple_of(ENTRY) {
+        let (entries, []) = value.as_chunks::<ENTRY>() else {
             return Err(corrupt(RECORD, "value has a wrong length", key));
-        }
-        keys.extend(value.chunks_exact(ENTRY).map(|mut entry| KeyIndexEntry {
+        };
+        keys.extend(entries.iter().map(<[u8; _]>::as_slice).map(|mut entry| KeyIndexEntry {
             topic,
             hash: entry.get_u64(),
             queue: QueueId(entry.get_u32()),
@@ -137,10 +137,10 @@ pub(crate) fn find(
     let from = key(block, topic, hash, 0);
     let below = key(block, topic, u64::MAX, u32::MAX);
     kv.scan(Family::Keys, &from, &below, &mut |key, value| {
-        if !value.len().is_multiple_of(ENTRY) {
+        let (entries, []) = value.as_chunks::<ENTRY>() else {
             return Err(corrupt(RECORD, "value has a wrong length", key));
-        }
-        for mut entry in value.chunks_exact(ENTRY) {
+        };
+        for mut entry in entries.iter().map(<[u8; _]>::as_slice) {
             let entry_hash = entry.get_u64();
             if entry_hash > hash || found.len() >= limit {
                 return Ok(ControlFlow::Break(()));
