@@ -1,7 +1,7 @@
 //! Finds a data directory whose name 0.1.5 or an earlier release has garbled.
 //!
-//! They read a file of settings that was not valid UTF-8 as Windows-1252. Read correctly, such a
-//! path names another directory, and the broker would start empty.
+//! They read a file of settings as UTF-8 if it was valid as that, and otherwise as Windows-1252.
+//! Read correctly, such a path names another directory, and the broker would start empty.
 
 use std::path::{Path, PathBuf};
 
@@ -20,9 +20,9 @@ pub(super) fn find(path: &Path) -> Option<PathBuf> {
     // may have been in GBK until the operator converted it.
     let splits = path.ancestors().filter_map(|start| Some((start, path.strip_prefix(start).ok()?)));
     let mut garbled = splits.flat_map(|(start, written)| {
-        [UTF_8, GBK].map(|encoding| {
-            let bytes = encoding.encode(&written.to_string_lossy()).0.into_owned();
-            start.join(&*WINDOWS_1252.decode_without_bom_handling(&bytes).0)
+        [(UTF_8, WINDOWS_1252), (GBK, WINDOWS_1252), (GBK, UTF_8)].map(|(saved_as, read_as)| {
+            let bytes = saved_as.encode(&written.to_string_lossy()).0.into_owned();
+            start.join(&*read_as.decode_without_bom_handling(&bytes).0)
         })
     });
     garbled.find(|dir| has_data(dir))
@@ -36,7 +36,8 @@ mod tests {
 
     #[test]
     fn garbled_data_is_used_until_the_right_directory_has_its_own() {
-        for (written, garbled) in [("数据", "æ•°æ\u{8d}®"), ("数据", "Êý¾Ý"), ("Ŀ¼", "Ä¿Â¼")]
+        for (written, garbled) in
+            [("数据", "æ•°æ\u{8d}®"), ("数据", "Êý¾Ý"), ("Ŀ¼", "Ä¿Â¼"), ("目录", "Ŀ¼")]
         {
             let root = tempfile::tempdir().unwrap();
             let home = root.path().join("用户");
