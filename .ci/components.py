@@ -103,7 +103,7 @@ def bundled_library(package: Package) -> Component:
         texts = [read(source / "liblz4/lib/LICENSE")]
         return native("LZ4", version.split("+lz4-")[1], "BSD-2-Clause", "lz4/lz4", texts)
     if name == "libmimalloc-sys":
-        source /= "c_src/mimalloc/v3"
+        source /= "mimalloc"
         header = read(source / "include/mimalloc.h")
         digits = find(r"MI_MALLOC_VERSION (\d)(\d\d)(\d\d)", header).groups()
         version = ".".join(str(int(part)) for part in digits)
