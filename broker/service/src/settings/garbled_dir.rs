@@ -5,50 +5,86 @@
 
 use std::path::{Path, PathBuf};
 
-use encoding_rs::{GBK, UTF_8, WINDOWS_1252};
+use encoding_rs::{BIG5, Encoding, GBK, ISO_8859_15, SHIFT_JIS, UTF_8, WINDOWS_1252};
 
 use crate::store::data_dir::RAFT_DIR;
 
+/// What the file may have been saved in, until the operator converted it.
+const SAVED_AS: [&Encoding; 5] = [UTF_8, GBK, BIG5, SHIFT_JIS, ISO_8859_15];
+
 /// The directory that holds a broker's data under a garbled form of `path`, if `path` holds none.
 pub(super) fn find(path: &Path) -> Option<PathBuf> {
-    let has_data = |dir: &Path| dir.join(RAFT_DIR).exists();
     if has_data(path) {
         return None;
     }
 
-    // The start of the path may be the home directory, which was not read from the file. The file
-    // may have been in GBK until the operator converted it.
+    // The start of the path may be the home directory, which was not read from the file.
     let splits = path.ancestors().filter_map(|start| Some((start, path.strip_prefix(start).ok()?)));
     let mut garbled = splits.flat_map(|(start, written)| {
-        [(UTF_8, WINDOWS_1252), (GBK, WINDOWS_1252), (GBK, UTF_8)].map(|(saved_as, read_as)| {
-            let bytes = saved_as.encode(&written.to_string_lossy()).0.into_owned();
-            start.join(&*read_as.decode_without_bom_handling(&bytes).0)
-        })
+        misreadings(&written.to_string_lossy()).into_iter().map(|name| start.join(name))
     });
     garbled.find(|dir| has_data(dir))
 }
 
+fn has_data(dir: &Path) -> bool {
+    let mut entries = dir.join(RAFT_DIR).read_dir().into_iter().flatten().flatten();
+    entries.any(|entry| entry.path().is_file())
+}
+
+fn misreadings(written: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    if written.is_ascii() {
+        return names;
+    }
+
+    for saved_as in SAVED_AS {
+        let bytes = saved_as.encode(written).0;
+        for read_as in [WINDOWS_1252, UTF_8] {
+            let name = read_as.decode_without_bom_handling(&bytes).0;
+            // In a properties file, the last byte of a character could pass for an escape or a space.
+            let as_property = name.replace('\\', "").trim_end().to_owned();
+            names.extend([name.into_owned(), as_property]);
+        }
+    }
+    names
+}
+
 #[cfg(test)]
 mod tests {
-    use std::fs::create_dir_all;
+    use std::fs::{create_dir_all, write};
 
     use super::*;
 
+    fn store_data(dir: &Path) {
+        create_dir_all(dir.join("raft/log")).unwrap();
+        write(dir.join("raft/identity"), "").unwrap();
+    }
+
     #[test]
     fn garbled_data_is_used_until_the_right_directory_has_its_own() {
-        for (written, garbled) in
-            [("数据", "æ•°æ\u{8d}®"), ("数据", "Êý¾Ý"), ("Ŀ¼", "Ä¿Â¼"), ("目录", "Ŀ¼")]
-        {
+        let cases = [
+            ("数据/a", "æ•°æ\u{8d}®/a"),
+            ("数据/a", "Êý¾Ý/a"),
+            ("Ŀ¼/a", "Ä¿Â¼/a"),
+            ("目录/a", "Ŀ¼/a"),
+            ("voilà", "voilÃ"),
+            ("誠/a", "Õ/a"),
+            ("資料", "¸ê®Æ"),
+            ("データ", "ƒf\u{81}[ƒ^"),
+            ("œuvre", "½uvre"),
+        ];
+        for (written, garbled) in cases {
             let root = tempfile::tempdir().unwrap();
             let home = root.path().join("用户");
-            let path = home.join(written).join("a");
+            let path = home.join(written);
+            create_dir_all(path.join("raft/log")).unwrap();
             assert_eq!(find(&path), None);
 
-            let stored = home.join(garbled).join("a");
-            create_dir_all(stored.join(RAFT_DIR)).unwrap();
+            let stored = home.join(garbled);
+            store_data(&stored);
             assert_eq!(find(&path), Some(stored));
 
-            create_dir_all(path.join(RAFT_DIR)).unwrap();
+            store_data(&path);
             assert_eq!(find(&path), None);
         }
     }
