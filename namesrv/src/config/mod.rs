@@ -20,7 +20,7 @@ pub use self::{args::Args, settings::Settings};
 pub enum ConfigError {
     #[error(transparent)]
     Layer(#[from] LayerError),
-    #[error("{0}")]
+    #[error(transparent)]
     Parse(#[from] figment::Error),
     #[error("{key} = {value:?}: {why}")]
     Invalid { key: &'static str, value: String, why: String },

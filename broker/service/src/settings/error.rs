@@ -32,7 +32,7 @@ pub enum ConfigError {
         live: String,
     },
     /// A value cannot be parsed.
-    #[error("{0}")]
+    #[error(transparent)]
     Parse(#[from] figment::Error),
     /// A required setting is missing.
     #[error("{key} is needed: {hint}")]
