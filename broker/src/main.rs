@@ -17,7 +17,7 @@ use broker::{Server, ServerError, runtime_builder};
 use broker_service::settings::{Args, Command, EffectiveConfig, TracingFormat};
 use clap::Parser;
 use gateway_core::{
-    LogLevel, layers, listener, logging,
+    LogLevel, allocator, layers, listener, logging,
     supervisor::{self, Failure},
 };
 use proto::ErrorChain;
@@ -215,6 +215,8 @@ async fn run(
     if let Err(error) = commitlog::release_program_pages() {
         tracing::debug!(error = %ErrorChain(&error), "the pages that start-up used stay resident");
     }
+    tokio::spawn(allocator::keep_purging());
+
     let ended = tokio::select! {
         error = server.failed() => Err(anyhow::Error::from(error)),
         reason = supervisor::start_failure() => Err(anyhow!(reason)),

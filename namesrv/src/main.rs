@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, bail};
 use clap::Parser;
 use gateway_core::{
-    LogLevel, SecurityError, layers, listener, logging,
+    LogLevel, SecurityError, allocator, layers, listener, logging,
     supervisor::{self, Failure},
 };
 use namesrv::{
@@ -81,6 +81,7 @@ async fn run(settings: Settings, log: LogLevel) -> anyhow::Result<()> {
     let server = NameServer::open(settings, log).await?;
     let metrics = server.metrics_address().map(tracing::field::display);
     info!(listen = ?server.addresses()?, metrics, "serving");
+    tokio::spawn(allocator::keep_purging());
 
     let stop = async {
         tokio::select! {

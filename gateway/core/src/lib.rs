@@ -75,8 +75,8 @@ pub use self::{
     listener::{Io, TlsConfig},
     local::{LeaderError, Local, NoLocal, PullStream, ReceiveStream},
     process::{
-        blocking::run_blocking, build_info, http_endpoints, layers, log_level::LogLevel, logging,
-        memory, otlp, panic::exit_on_panic, server_config,
+        allocator, blocking::run_blocking, build_info, http_endpoints, layers, log_level::LogLevel,
+        logging, memory, otlp, panic::exit_on_panic, server_config,
     },
     routing::placement::fifo_queue,
     security::{Security, SecurityConfig, SecurityError},

@@ -9,7 +9,7 @@ use jepsen::{Action, Outcome};
 use tests::cluster::DRAIN;
 use tests::node::Node;
 use tests::rpc::Rpc;
-use tests::{Cluster, Failure, Producer, Written};
+use tests::{Cluster, Failure, Producer, Written, eventually};
 
 const MIB: u64 = 1 << 20;
 
@@ -166,6 +166,24 @@ async fn overload_is_refused_early_with_bounded_memory() {
     let small = cluster.producer("orders");
     assert_eq!(small.send(500, 16).await, 500, "full service afterwards");
     cluster.finish_with_everything_received("orders", &["audit"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_broker_gives_back_the_memory_of_a_burst() {
+    let cluster = Cluster::of(1).start().await;
+    cluster.topic("orders", 4).await;
+    let (leader, _) = cluster.leader().await;
+    let before = leader.anonymous_memory().expect("it runs");
+
+    let producer = cluster.producer("orders").with_bodies_of(3 << 20);
+    assert_eq!(producer.send(48, 24).await, 48);
+
+    eventually("the memory is given back", DRAIN, async || {
+        let kept = leader.anonymous_memory().expect("it runs").saturating_sub(before) / MIB;
+        if kept < 48 { Ok(()) } else { Err(format!("{kept} MiB more than before the burst")) }
+    })
+    .await;
+    cluster.finish().await;
 }
 
 async fn watch_memory(node: Arc<Node>, peak: Arc<AtomicU64>) {

@@ -1,5 +1,6 @@
 //! Process plumbing that both servers share: settings, logging, panics and metrics endpoints.
 
+pub mod allocator;
 pub(crate) mod blocking;
 pub mod build_info;
 pub mod http_endpoints;
