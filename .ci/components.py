@@ -117,6 +117,8 @@ def bundles_library(package: Package) -> bool:
 
 def license_files(package: Package) -> list[Path]:
     source = Path(package["manifest_path"]).parent
+    if package["name"] == "libmimalloc-sys":
+        source /= "mimalloc"
     # A bundled library has the licences of many parts that are not compiled.
     files = source.glob("*" if bundles_library(package) else "**/*")
     return sorted(

@@ -40,13 +40,15 @@ pub fn target() -> PathBuf {
     profile.parent().expect("the profile's directory lies in the target directory").to_owned()
 }
 
-/// The directory of the running test's own profile: `target/debug` or `target/release`.
-fn profile_directory() -> PathBuf {
-    let test = std::env::current_exe().expect("a process knows its program");
-    let directory = test.parent().expect("a program lies in a directory");
-    let in_deps = directory.file_name().is_some_and(|name| name == "deps");
-    let profile = if in_deps { directory.parent().unwrap_or(directory) } else { directory };
-    profile.to_owned()
+/// The directory of the running program's own profile: `target/debug` or `target/release`.
+#[must_use]
+pub fn profile_directory() -> PathBuf {
+    let program = std::env::current_exe().expect("a process knows its program");
+    let directory = program.parent().expect("a program lies in a directory");
+
+    // Cargo leaves a test in `build/PACKAGE/HASH/out`.
+    let levels = if directory.ends_with("out") { 4 } else { 0 };
+    directory.ancestors().nth(levels).expect("the profile's directory").to_owned()
 }
 
 fn built() -> PathBuf {

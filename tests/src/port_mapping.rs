@@ -50,6 +50,7 @@ impl PortMapping {
     /// When `from` cannot be bound.
     pub async fn new(from: SocketAddr, to: SocketAddr) -> Self {
         let port = TcpListener::bind(from).await.expect("a free port");
+        let address = port.local_addr().expect("a bound port");
         let link = Arc::new(Link::default());
         let mut accepting = JoinSet::new();
         let shared = Arc::clone(&link);
@@ -63,7 +64,7 @@ impl PortMapping {
                 while open.try_join_next().is_some() {}
             }
         });
-        Self { address: from, link, _accepting: accepting }
+        Self { address, link, _accepting: accepting }
     }
 
     pub fn set_round_trip(&self, round_trip: Duration) {

@@ -1,11 +1,10 @@
 //! Simulations are deterministic, pass without an injected bug, and fail with one.
 
+use std::path::Path;
 use std::process::{Command, Output};
 
 fn simulate(args: &[&str]) -> Output {
-    // Cargo puts the tests into `deps`, beside the programs.
-    let this_test = std::env::current_exe().unwrap();
-    let jepsen = this_test.parent().unwrap().with_file_name("jepsen");
+    let jepsen = Path::new(env!("CARGO_BIN_EXE_jepsen-sim")).with_file_name("jepsen");
 
     let output = Command::new(jepsen).arg("sim").args(args).output();
     output.expect("`make test` has built `jepsen` beside the simulator")

@@ -3,12 +3,14 @@
 //! Each library sends and receives, through every kind of access point and across leader kills.
 //! Filters and retries are in `conformance`.
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use jepsen::{History, Verdict};
 use tests::cluster::{BROKERS, ELECTION, NAMESERVERS};
 use tests::official::{LANGUAGES, Language, Official};
+use tests::port_mapping::PortMapping;
 use tests::tls::certificate_of;
 use tests::{Cluster, eventually};
 
@@ -145,12 +147,18 @@ async fn every_client_works_over_tls() {
     std::fs::write(&pem, certificate).expect("a file");
     let pem = pem.display().to_string();
 
+    // Node.js takes no IP address as the server name.
+    let named = PortMapping::new((Ipv4Addr::LOCALHOST, 0).into(), address).await;
     let mut launcher = Launcher::at(&cluster, &address);
     launcher.tls = true;
     // The variables from which the TLS stacks read extra root certificates.
     let trust = ["GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", "NODE_EXTRA_CA_CERTS", "SSL_CERT_FILE"];
     launcher.environment = trust.map(|name| (name.to_owned(), pem.clone())).to_vec();
     for language in LANGUAGES {
+        launcher.access_point = match language {
+            Language::Node => format!("localhost:{}", named.address.port()),
+            _ => address.to_string(),
+        };
         let topic = format!("tls-{}", language.name());
         cluster.topic(&topic, 2).await;
         launcher.produces(language, &topic, "p").await;

@@ -18,9 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The path of an example that `cargo test` built.
 fn program(example: &str) -> PathBuf {
-    let test = std::env::current_exe().expect("the path of this binary");
-    let program = test.ancestors().nth(2).expect("target/PROFILE/deps").join("examples");
-    let program = program.join(example);
+    let program = tests::binaries::profile_directory().join("examples").join(example);
     assert!(program.exists(), "{example} is not built: run `cargo build --workspace --examples`");
     program
 }
