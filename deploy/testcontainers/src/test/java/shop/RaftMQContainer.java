@@ -32,6 +32,7 @@ public class RaftMQContainer extends GenericContainer<RaftMQContainer> {
 
   private final Map<String, TopicType> topics = new LinkedHashMap<>();
 
+  @SuppressWarnings("this-escape") // A container is configured by its own methods.
   public RaftMQContainer(String image) {
     super(DockerImageName.parse(image));
     withCommand("sh", "-c", START_SCRIPT);
