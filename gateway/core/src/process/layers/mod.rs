@@ -216,7 +216,9 @@ fn read_text(path: &Path) -> Result<String, LayerError> {
 /// The error does not quote the value, which may be a secret.
 fn check_text(key: &str, value: &str, origin: &str) -> Result<(), LayerError> {
     if value.contains(char::REPLACEMENT_CHARACTER) {
-        let why = "the value is not valid text; save the file as UTF-8";
+        let why = "the value is not valid text; write it in UTF-8. If 0.1.5 or an earlier release \
+                   has run with it, first run that release with --print-config, and write the value \
+                   as it is printed: a garbled path is where the data is";
         return Err(LayerError::message(format!("{key} in {origin}: {why}")));
     }
     Ok(())

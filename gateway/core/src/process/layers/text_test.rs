@@ -82,6 +82,7 @@ fn a_value_in_gbk_is_refused_by_its_key_and_not_quoted() {
         let key = start.trim_matches(|c: char| !c.is_ascii_alphabetic());
         assert!(error.contains(key) && error.contains(":1"), "{error}");
         assert!(error.contains("the value is not valid text"), "{error}");
+        assert!(error.contains("first run that release with --print-config"), "{error}");
         assert!(!error.contains("hush"), "{error}");
     }
 }
