@@ -6,7 +6,8 @@
   <artifactId>grpc-spring-client</artifactId>
   <version>0.1.0</version>
   <properties>
-    <maven.compiler.release>25</maven.compiler.release>
+    <!-- The starter brings Spring 5, which cannot read the class files of Java 25. -->
+    <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <!-- The tests set both. -->
     <rocketmq.version>2.3.1</rocketmq.version>
