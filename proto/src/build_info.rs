@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use crate::admin::BuildInfo;
 
 /// The highest feature level that this release supports.
-pub const FEATURE_LEVEL: u32 = 11;
+pub const FEATURE_LEVEL: u32 = 12;
 
 /// The commit of a build that was given none.
 const UNKNOWN_COMMIT: &str = "unknown";
