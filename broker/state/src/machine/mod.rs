@@ -85,7 +85,7 @@ pub use queues::keys::retained::LiveRefs;
 pub use queues::keys::retry::Retry;
 pub use queues::keys::send_key::SendKey;
 pub use replay::{CloseQueues, PutFilters, RecordDeletion, RetireTopic};
-pub use retention::commands::{Expire, Reference, Relocate, RelocatedMessage};
+pub use retention::commands::{Expire, Reference, ReleaseSegments, Relocate, RelocatedMessage};
 pub use state::replicated::State;
 pub use subscriptions::DuePosition;
 pub use subscriptions::commands::{

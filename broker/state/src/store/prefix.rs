@@ -59,6 +59,7 @@ prefixes! {
     TICKET_SHIFT = 0x38, "ticket-shift";
     LOST_RANGE = 0x39, "lost-range";
     WIDE_TICKETS = 0x3a, "wide-tickets";
+    RELEASED_BELOW = 0x3b, "released-below";
     RETAINED = 0x3c, "retained";
     SEGMENT_START = 0x3d, "segment-start";
     RETENTION_COUNTERS = 0x3e, "retained-mark";

@@ -35,7 +35,7 @@ use crate::machine::placement::commands::{
 use crate::machine::pop::{Pop, PopFifo, PopInRollout};
 use crate::machine::queues::{Append, AppendManyKeys};
 use crate::machine::replay::{CloseQueues, PutFilters, RecordDeletion, RetireTopic};
-use crate::machine::retention::{Expire, Relocate};
+use crate::machine::retention::{Expire, ReleaseSegments, Relocate};
 use crate::machine::rollouts::{PutRollout, UpdateSetAside};
 use crate::machine::state::State;
 use crate::machine::subscriptions::{
@@ -234,6 +234,7 @@ commands! {
         PopInRollout(Box<PopInRollout>): tag 221, level 11 => s.pop_in_rollout(at, &c)?;
         PutFormerReaders(PutFormerReaders): tag 222, level 11 => s.put_former_readers(c);
         SkipRetries(SkipRetries): tag 223, level 11 => s.dead_letter_applier().skip_retries(&c);
+        ReleaseSegments(ReleaseSegments): tag 224, level 12 => s.release_segments(c);
     }
 }
 

@@ -9,7 +9,8 @@
 //! - Rows and sums without references are removed.
 //! - No reference points beyond the segment at `end`.
 //! - The floor never decreases, because a new reference points to the log's end or to a message
-//!   that is already referenced.
+//!   that is already referenced. For the same reason, a segment before `end` that has lost its last
+//!   reference never gets another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -28,8 +29,12 @@ pub(crate) struct Retained {
     mark: RetentionCounters,
     rows: BTreeMap<(TopicId, LogOffset), LiveRefs>,
     segments: BTreeMap<LogOffset, LiveRefs>,
-    /// Start times of the segments, from the floor's segment on.
+    /// Start times of the segments that the log keeps.
     starts: BTreeMap<LogOffset, Timestamp>,
+    /// Segments below this base are removed once they have no references.
+    released_below: LogOffset,
+    /// Whether `starts` may have a segment that has become removable since the last write.
+    has_new_gap: bool,
     touched: BTreeSet<(TopicId, LogOffset)>,
     /// The value of `mark` at the last write, which also determines the stored `starts`.
     written: RetentionCounters,
@@ -55,6 +60,8 @@ impl Retained {
             rows: BTreeMap::new(),
             segments: BTreeMap::new(),
             starts: BTreeMap::new(),
+            released_below: keys::retained::load_released_below(kv)?,
+            has_new_gap: false,
             touched: BTreeSet::new(),
             written: found.unwrap_or_default(),
         };
@@ -160,7 +167,22 @@ impl Retained {
         change(sum);
         if sum.references == 0 {
             self.segments.remove(&base);
+            self.has_new_gap |= base < self.released_below;
         }
+    }
+
+    /// Releases the segments before the one at `position`. The last segment is never released.
+    pub(crate) fn release_below(&mut self, batch: &mut Batch, position: LogOffset) {
+        let base = self.base(position).min(self.mark.end);
+        if base > self.released_below {
+            self.released_below = base;
+            self.has_new_gap = true;
+            keys::retained::put_released_below(batch, base);
+        }
+    }
+
+    pub(crate) fn released_below(&self) -> LogOffset {
+        self.released_below
     }
 
     /// Records the end position of an applied command.
@@ -210,9 +232,10 @@ impl Retained {
         self.starts.range(base..).next().map(|(_, stamp)| *stamp)
     }
 
-    /// Whether the first or the last segment has changed since the last write.
+    /// Whether the segments that the log keeps have changed since the last write.
     pub(crate) fn span_changed(&self) -> bool {
         self.mark != self.written
+            || self.has_new_gap
             || self.starts.keys().next().is_some_and(|base| *base < self.floor())
     }
 
@@ -228,6 +251,12 @@ impl Retained {
         {
             self.starts.remove(&base);
             keys::retained::delete_start(batch, base);
+        }
+        if std::mem::take(&mut self.has_new_gap) {
+            let is_gap = |base: &LogOffset, _: &mut Timestamp| !self.segments.contains_key(base);
+            for (base, _) in self.starts.extract_if(..self.released_below, is_gap) {
+                keys::retained::delete_start(batch, base);
+            }
         }
         if self.mark == self.written {
             return;
@@ -248,7 +277,10 @@ impl Retained {
     /// Hashes the reference counts. The log's end position is left out of the digest, like the last
     /// index.
     pub(crate) fn fold(&self, fold: DigestHasher) -> DigestHasher {
-        let fold = fold.word(self.mark.carried);
+        let mut fold = fold.word(self.mark.carried);
+        if self.released_below > LogOffset(0) {
+            fold = fold.word(self.released_below.0);
+        }
         self.rows.iter().fold(fold, |fold, ((topic, base), live)| {
             fold.word(topic.0.into()).word(base.0).word(live.references).word(live.bytes)
         })

@@ -105,3 +105,20 @@ pub struct Expire {
 }
 
 layout!(struct Expire { topic, queue, to });
+
+/// Lets the replicas remove each segment before the one at `below` as soon as nothing refers to it,
+/// although older segments stay. Returns `Outcome::Done`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReleaseSegments {
+    pub below: LogOffset,
+}
+
+impl Encoding for ReleaseSegments {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u64(self.below.0);
+    }
+
+    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
+        Ok(Self { below: LogOffset(input.u64()?) })
+    }
+}

@@ -2,6 +2,7 @@
 
 pub(crate) mod commands;
 mod expire;
+mod release;
 mod relocate;
 
-pub(crate) use commands::{Expire, Reference, Relocate};
+pub(crate) use commands::{Expire, Reference, ReleaseSegments, Relocate};

@@ -1,6 +1,7 @@
 //! Retention records: live references into each log segment, by topic.
 //!
 //! ```text
+//! key    3b                                   value  segment base 8
 //! key    3c | topic id 4 | segment base 8     value  references 8 | bytes 8
 //! key    3d | segment base 8                  value  stamp 8
 //! key    3e                                   value  segment size 8 | end 8 | carried bytes 8
@@ -8,7 +9,7 @@
 //! References are retained consume queue entries, timers and half messages; `bytes` is the size of
 //! their messages. A row without references is deleted. `3d` holds the log time at which a segment
 //! started. `end` is the base of the segment in which the last command ended. `carried bytes` is
-//! the total of relocated bytes.
+//! the total of relocated bytes. Segments without references below the base in `3b` may be removed.
 
 use std::ops::ControlFlow;
 
@@ -59,6 +60,18 @@ pub(crate) fn put_counters(batch: &mut Batch, mark: &RetentionCounters) {
     value[8..16].copy_from_slice(&mark.end.0.to_be_bytes());
     value[16..].copy_from_slice(&mark.carried.to_be_bytes());
     batch.put(Family::State, &[store::prefix::RETENTION_COUNTERS], &value);
+}
+
+pub(crate) fn put_released_below(batch: &mut Batch, base: LogOffset) {
+    batch.put(Family::State, &[store::prefix::RELEASED_BELOW], &base.0.to_be_bytes());
+}
+
+/// Loads the base below which segments are released; 0 if none ever was.
+pub(crate) fn load_released_below(kv: &dyn Kv) -> Result<LogOffset, Error> {
+    let key = [store::prefix::RELEASED_BELOW];
+    let Some(value) = kv.get(Family::State, &key)? else { return Ok(LogOffset(0)) };
+    let invalid = |_| corrupt("released below", "value has a wrong length", &key);
+    Ok(LogOffset(u64::from_be_bytes(value.try_into().map_err(invalid)?)))
 }
 
 /// Loads the counters; `None` if references were never counted in this store.
@@ -187,5 +200,11 @@ mod tests {
         assert_eq!(key(TopicId(1), LogOffset(258)), expected);
         assert_eq!(start_key(LogOffset(258)), [0x3d, 0, 0, 0, 0, 0, 0, 1, 2]);
         assert_eq!(pair(1, 2), [0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2]);
+
+        let kv = Memory::new();
+        let mut batch = Batch::default();
+        put_released_below(&mut batch, LogOffset(258));
+        kv.write(&batch).unwrap();
+        assert_eq!(kv.get(Family::State, &[0x3b]).unwrap().unwrap(), [0, 0, 0, 0, 0, 0, 1, 2]);
     }
 }
