@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 /// An ordered key-value store with named families.
 ///
-/// Two implementations: `Rocks` on a disk, `Memory` for simulation.
+/// Two implementations: `Rocks` on a disk, `Memory` for simulation. No method waits for a compaction
+/// to complete.
 pub trait Kv: fmt::Debug + Send + Sync + 'static {
     /// The value of `key`, as of the last [`Kv::write`].
     ///

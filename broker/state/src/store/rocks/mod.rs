@@ -4,23 +4,26 @@
 //! are flushed atomically, so a crash leaves a prefix of the batches.
 
 #[cfg(test)]
+mod compaction_test;
+mod options;
+#[cfg(test)]
 mod store_test;
+mod trims;
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 use proto::ErrorChain;
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompactionStyle,
-    DBCompressionType, FlushOptions, LogLevel, Options, ReadOptions, UniversalCompactOptions,
-    WriteBatch, WriteOptions,
-};
+use rocksdb::{ColumnFamily, DB, FlushOptions, ReadOptions, WriteBatch, WriteOptions};
 use tokio::sync::watch;
 
+use self::options::{families, options};
+use self::trims::Trims;
 use super::data_dir::empty;
 use super::kv::{Batch, CheckpointVisitor, Durable, Edit, Error, Family, Kv, ScanVisitor};
 use super::manifest;
@@ -56,7 +59,7 @@ impl RocksConfig {
 pub struct Rocks {
     config: RocksConfig,
     /// `None` only during a restore.
-    db: RwLock<Option<OpenDb>>,
+    db: RwLock<Option<Arc<OpenDb>>>,
     trims: Mutex<Trims>,
     /// Set once any operation has detected corruption.
     corrupted: watch::Sender<bool>,
@@ -64,24 +67,18 @@ pub struct Rocks {
 
 struct OpenDb(DB);
 
-/// Pending trims. Deleting files is durable immediately, but the batches that made them obsolete
-/// are not, so a trim waits until a flush requested after it has completed.
-#[derive(Debug, Default)]
-struct Trims {
-    requested: Vec<(Family, Vec<u8>)>,
-    /// Trims that the last requested flush covers.
-    covered: Vec<(Family, Vec<u8>)>,
-}
-
 impl Rocks {
     /// Opens the store, or creates an empty one.
     ///
     /// # Errors
     /// The directory cannot be used, is in use, or holds a corrupt store.
     pub fn open(config: &RocksConfig) -> Result<Self, Error> {
-        let db = RwLock::new(Some(OpenDb::new(config)?));
-        let corrupted = watch::Sender::new(false);
-        Ok(Self { config: config.clone(), db, trims: Mutex::default(), corrupted })
+        Ok(Self::new(config.clone(), OpenDb::new(config)?))
+    }
+
+    fn new(config: RocksConfig, open: OpenDb) -> Self {
+        let db = RwLock::new(Some(Arc::new(open)));
+        Self { config, db, trims: Mutex::default(), corrupted: watch::Sender::new(false) }
     }
 
     /// Opens a store read-only. Nothing is written to its directory.
@@ -98,9 +95,7 @@ impl Rocks {
         let opened =
             DB::open_cf_descriptors_read_only(&options, &config.path, families(config), false);
         let open = OpenDb(opened.map_err(|source| Error::Store { action: "open", source })?);
-        let corrupted = watch::Sender::new(false);
-        let db = RwLock::new(Some(open));
-        Ok(Self { config: config.clone(), db, trims: Mutex::default(), corrupted })
+        Ok(Self::new(config.clone(), open))
     }
 
     /// Reads every block of the checkpoint in a directory, with RocksDB's checksums. Blocks.
@@ -114,7 +109,7 @@ impl Rocks {
         self.corrupted.subscribe()
     }
 
-    fn with<T>(&self, work: impl FnOnce(&OpenDb) -> Result<T, Error>) -> Result<T, Error> {
+    fn with<T>(&self, work: impl FnOnce(&Arc<OpenDb>) -> Result<T, Error>) -> Result<T, Error> {
         let db = self.db.read();
         let done = work(db.as_ref().expect("nobody uses a store that is being replaced"));
         if let Err(error) = &done
@@ -171,14 +166,6 @@ impl OpenDb {
                 >= self.memtable_usage() + FLUSH_OVERHEAD_BYTES
         })
     }
-
-    fn remove_files_below(&self, family: Family, key: &[u8]) -> Result<(), Error> {
-        // RocksDB includes the end of the range.
-        let Some(last) = previous_key(key) else { return Ok(()) };
-        self.0
-            .delete_file_in_range_cf(self.family(family), &[][..], &last)
-            .map_err(|source| Error::Store { action: "trim", source })
-    }
 }
 
 impl Kv for Rocks {
@@ -214,16 +201,11 @@ impl Kv for Rocks {
     fn flush(&self, when: Durable) -> Result<(), Error> {
         let mut trims = self.trims.lock();
         self.with(|open| {
-            if open.is_flushed()? {
-                for (family, key) in std::mem::take(&mut trims.covered) {
-                    open.remove_files_below(family, &key)?;
-                }
-            }
-            open.flush(when)
-        })?;
-        let requested = std::mem::take(&mut trims.requested);
-        trims.covered.extend(requested);
-        Ok(())
+            trims.start(open)?;
+            open.flush(when)?;
+            trims.cover();
+            if when == Durable::Now { trims.wait() } else { Ok(()) }
+        })
     }
 
     fn has_room(&self) -> bool {
@@ -231,10 +213,7 @@ impl Kv for Rocks {
     }
 
     fn trim(&self, family: Family, key: &[u8]) -> Result<(), Error> {
-        let mut trims = self.trims.lock();
-        // Keys of trimmed families ascend, so a family's newest trim supersedes the earlier ones.
-        trims.requested.retain(|(other, _)| *other != family);
-        trims.requested.push((family, key.to_vec()));
+        self.trims.lock().request(family, key);
         Ok(())
     }
 
@@ -257,13 +236,8 @@ impl Kv for Rocks {
             let options = options(config.memtable_bytes);
             let families = families(&config);
             let opened = DB::open_cf_descriptors_read_only(&options, into, families, false);
-            let db = RwLock::new(Some(OpenDb(opened.map_err(store("open the copy of"))?)));
-            visit_checkpoint(&Self {
-                config,
-                db,
-                trims: Mutex::default(),
-                corrupted: watch::Sender::new(false),
-            })?;
+            let open = OpenDb(opened.map_err(store("open the copy of"))?);
+            visit_checkpoint(&Self::new(config, open))?;
         }
         // Remove the log and lock files that opening the checkpoint created.
         for path in plain_files(into)? {
@@ -297,10 +271,12 @@ impl Kv for Rocks {
     }
 
     fn restore(&self, from: &Path) -> Result<(), Error> {
+        // Close the database first: the directory can be open only once. Closing cancels compactions.
+        let mut trims = self.trims.lock();
         let mut db = self.db.write();
-        // Close the database first: the directory can be open only once.
+        *trims = Trims::default();
         *db = None;
-        *self.trims.lock() = Trims::default();
+
         let path = &self.config.path;
         std::fs::create_dir_all(path).map_err(io("create directory", path))?;
         empty(path).map_err(io("empty", path))?;
@@ -318,18 +294,9 @@ impl Kv for Rocks {
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             sync(parent)?;
         }
-        *db = Some(OpenDb::new(&self.config)?);
+        *db = Some(Arc::new(OpenDb::new(&self.config)?));
         Ok(())
     }
-}
-
-/// The highest key of the same length below this one.
-fn previous_key(key: &[u8]) -> Option<Vec<u8>> {
-    let place = key.iter().rposition(|byte| *byte > 0)?;
-    let mut previous = key.to_vec();
-    previous[place] -= 1;
-    previous[place + 1..].fill(u8::MAX);
-    Some(previous)
 }
 
 fn io<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(std::io::Error) -> Error + use<'a> {
@@ -446,78 +413,4 @@ impl std::fmt::Debug for Rocks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Rocks").field("path", &self.config.path).finish_non_exhaustive()
     }
-}
-
-fn families(config: &RocksConfig) -> [ColumnFamilyDescriptor; Family::ALL.len()] {
-    let cache = Cache::new_lru_cache(config.cache_bytes);
-    Family::ALL.map(|f| ColumnFamilyDescriptor::new(f.name(), family_options(f, config, &cache)))
-}
-
-fn options(memtable_bytes: usize) -> Options {
-    let mut options = Options::default();
-    options.create_if_missing(true);
-    options.create_missing_column_families(true);
-    options.set_atomic_flush(true);
-    options.set_max_background_jobs(2);
-    options.set_bytes_per_sync(1 << 20);
-    // Limits all memtables together, including those being flushed.
-    options.set_db_write_buffer_size(memtable_bytes);
-    // There is a single writer thread, so concurrent write support gains nothing.
-    options.set_allow_concurrent_memtable_write(false);
-    options.set_enable_write_thread_adaptive_yield(false);
-    // Keep the footprint small and opening fast.
-    options.set_max_open_files(256);
-    options.set_table_cache_num_shard_bits(2);
-    options.set_skip_stats_update_on_db_open(true);
-    // Every start and snapshot reads the manifest. RocksDB raises this limit for a large store.
-    options.set_max_manifest_file_size(64 << 10);
-    options.set_keep_log_file_num(2);
-    options.set_max_log_file_size(1 << 20);
-    options.set_log_level(LogLevel::Warn);
-    options.set_stats_dump_period_sec(0);
-    options.set_stats_persist_period_sec(0);
-    options
-}
-
-fn family_options(family: Family, config: &RocksConfig, cache: &Cache) -> Options {
-    let mut table = BlockBasedOptions::default();
-    table.set_block_cache(cache);
-    table.set_block_size(8 << 10);
-    table.set_format_version(5);
-    // Bounds the memory that open files use.
-    table.set_cache_index_and_filter_blocks(true);
-    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-
-    // Drops the blocks of deleted files from the cache, which they would otherwise fill. The crate
-    // has no setter for it.
-    let mut options = Options::default()
-        .get_options_from_string("uncache_aggressiveness=300")
-        .expect("RocksDB has this option");
-    options.set_block_based_table_factory(&table);
-    options.set_compression_type(DBCompressionType::Lz4);
-    options.set_write_buffer_size(config.memtable_bytes);
-    // Absorbs flushes that briefly fall behind.
-    options.set_max_write_buffer_number(4);
-    // Memtables grow in steps of this size, so an idle broker uses little memory.
-    options.set_arena_block_size(128 << 10);
-    options.set_target_file_size_base(16 << 20);
-    options.set_max_bytes_for_level_base(64 << 20);
-    match family {
-        // All queues grow at their ends concurrently, so every flush overlaps every other. Merging
-        // files of similar size minimises write amplification.
-        Family::Queue => {
-            let mut universal = UniversalCompactOptions::default();
-            universal.set_min_merge_width(4);
-            options.set_compaction_style(DBCompactionStyle::Universal);
-            options.set_universal_compaction_options(&universal);
-            options.set_level_zero_file_num_compaction_trigger(8);
-            options.set_level_zero_slowdown_writes_trigger(40);
-            options.set_level_zero_stop_writes_trigger(60);
-        }
-        // Keys ascend: files never overlap and are moved down, not rewritten.
-        Family::State | Family::Dedupe | Family::KeyLog | Family::Keys => {
-            options.set_level_compaction_dynamic_level_bytes(true);
-        }
-    }
-    options
 }
