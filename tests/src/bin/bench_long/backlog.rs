@@ -34,9 +34,10 @@ async fn measure(cluster: &Cluster, plan: Plan, messages: u64, table: &mut Table
     cluster.topic("backlog", 8).await;
     let term = cluster.leader().await.1.term;
     let empty = load::steady(cluster, &load::paced("backlog", &duration)).await?;
-    table.note("2,000 sends a second, empty log", latencies(empty));
-    let took = load::fill(cluster, "backlog", messages * STORED).await?;
+    table.note("2,000 sends a second, empty log", empty.latencies());
+    let load::Filled { took, pause_ms } = load::fill(cluster, "backlog", messages * STORED).await?;
     println!("  {messages} messages, {} MiB, in {took:.0?}", (messages * STORED) >> 20);
+    table.note("longest pause of sends while the backlog grows", load::ms(pause_ms));
 
     let full = load::steady(cluster, &load::paced("backlog", &duration)).await?;
     load::beside(table, &format!("the same beside {messages} messages"), full, empty, 2.0);
@@ -59,7 +60,8 @@ async fn measure(cluster: &Cluster, plan: Plan, messages: u64, table: &mut Table
     let target = format!("{:.0} MB/s", DRAIN / 1e6);
     table.check("the backlog is pulled while sends go on", rated(rate), target, rate >= DRAIN);
     table.note("slowest and fastest time", format!("{}; {}", rated(slowest), rated(fastest)));
-    table.note("sends meanwhile", latencies(beside));
+    let pause_ms = load::longest_pause(runs.iter().map(|(_, sends)| *sends));
+    table.note("sends meanwhile", load::Figure { pause_ms, ..beside }.latencies());
 
     let consume =
         ["consume", "--topic", "backlog", "--ack", "together", "--duration", duration.as_str()];
@@ -67,7 +69,7 @@ async fn measure(cluster: &Cluster, plan: Plan, messages: u64, table: &mut Table
     let beside = load::figure(cluster, &load::paced("backlog", &duration)).await?;
     let rate = draining.figure().await?.per_second * BODY;
     table.note("the backlog is received, each message acknowledged", rated(rate));
-    table.note("sends meanwhile", latencies(beside));
+    table.note("sends meanwhile", beside.latencies());
     let elections = cluster.leader().await.1.term - term;
     table.check("elections", elections.to_string(), "0", elections == 0);
     let mut resident = Vec::new();
@@ -76,10 +78,6 @@ async fn measure(cluster: &Cluster, plan: Plan, messages: u64, table: &mut Table
     }
     table.note("resident after all that, each node", resident.join(", "));
     Ok(())
-}
-
-fn latencies(of: load::Figure) -> String {
-    format!("p50 {}, p99 {}", load::ms(of.p50_ms), load::ms(of.p99_ms))
 }
 
 fn rated(bytes_per_second: f64) -> String {

@@ -8,6 +8,9 @@ use crate::table::Table;
 /// A broker group of three survives no further failure while a replica replays its log.
 pub(crate) const RESTART: Bound = Bound::Millis(5000.0);
 
+/// A third of the 3 s after which the official clients give up a send.
+pub(crate) const PAUSE: Bound = Bound::Millis(1000.0);
+
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Bound {
     /// The second measurement is at most this many times the first.

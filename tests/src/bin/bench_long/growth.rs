@@ -1,6 +1,6 @@
-//! One replica with ten times the messages: send rate, memory, restart and queries.
+//! One replica with ten times the messages: send rate and pauses, memory, restart and queries.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -10,7 +10,7 @@ use tests::Cluster;
 use tests::node::Node;
 
 use crate::Plan;
-use crate::bound::{Bound, RESTART};
+use crate::bound::{Bound, PAUSE, RESTART};
 use crate::load::{self, median_ms};
 use crate::restart::ready;
 use crate::table::Table;
@@ -29,8 +29,9 @@ const GROWTH: Bound = Bound::Ratio(1.5);
 const QUERY: Bound = Bound::Millis(10.0);
 
 /// Each is better when lower.
-const COSTS: [(&str, Bound); 5] = [
+const COSTS: [(&str, Bound); 6] = [
     ("send, us per message", GROWTH),
+    ("longest pause of sends, ms", PAUSE),
     ("anonymous memory, MiB", GROWTH),
     ("query by id, ms", QUERY),
     ("query by key, ms", QUERY),
@@ -48,9 +49,8 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
         let config = ClientConfig::new(&node.addresses.client.to_string())?;
         let producer = Producer::builder(config).topic(TOPIC).build().await?;
         let first = producer.send(Message::new(TOPIC, "first").key("first")).await?;
-        let before = costs(node, &producer, small, first.message_id()).await?;
-        send(&producer, large - 2 * small).await?;
-        let after = costs(node, &producer, small, first.message_id()).await?;
+        let before = costs(node, &producer, 0, small, first.message_id()).await?;
+        let after = costs(node, &producer, large - 2 * small, small, first.message_id()).await?;
         for ((cost, bound), (before, after)) in COSTS.into_iter().zip(before.into_iter().zip(after))
         {
             bound.check(table, format!("{label}: {cost}"), before, after);
@@ -60,11 +60,20 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// Sends `messages` more, and measures [`COSTS`]. The queries are for the oldest message.
-async fn costs(node: &Node, producer: &Producer, messages: u64, id: &str) -> Result<[f64; 5]> {
+/// Sends `untimed` and then `timed` messages more, and measures [`COSTS`]. The longest pause is that
+/// of all these sends, since a rare one is easily missed. The queries are for the oldest message.
+async fn costs(
+    node: &Node,
+    producer: &Producer,
+    untimed: u64,
+    timed: u64,
+    id: &str,
+) -> Result<[f64; 6]> {
+    let earlier_pause = send(producer, untimed).await?;
     let began = Instant::now();
-    send(producer, messages).await?;
-    let send_us = began.elapsed().as_secs_f64() * 1e6 / f64::from(u32::try_from(messages)?);
+    let pause_ms = send(producer, timed).await?.max(earlier_pause).as_secs_f64() * 1e3;
+    let send_us = began.elapsed().as_secs_f64() * 1e6 / f64::from(u32::try_from(timed)?);
+
     let memory = f64::from(u32::try_from(node.anonymous_memory()? >> 20)?);
     let by_id = query(node, By::MessageId(id.to_owned())).await?;
     let by_key = query(node, By::Key("first".to_owned())).await?;
@@ -76,13 +85,23 @@ async fn costs(node: &Node, producer: &Producer, messages: u64, id: &str) -> Res
         ready(node, began).await?;
         restarts.push(began.elapsed());
     }
-    Ok([send_us, memory, by_id, by_key, median_ms(restarts)])
+    Ok([send_us, pause_ms, memory, by_id, by_key, median_ms(restarts)])
 }
 
-pub(crate) async fn send(producer: &Producer, messages: u64) -> Result<()> {
+/// Returns the longest time in which no send completed.
+pub(crate) async fn send(producer: &Producer, messages: u64) -> Result<Duration> {
     let batch = || (0..BATCH).map(|_| Message::new(TOPIC, "sixteen bytes...")).collect();
     let sends = stream::iter(0..messages / BATCH).map(|_| producer.send_batch(batch()));
-    Ok(sends.buffer_unordered(IN_FLIGHT).try_for_each(async |_| Ok(())).await?)
+    let mut sends = sends.buffer_unordered(IN_FLIGHT);
+
+    let mut longest = Duration::ZERO;
+    let mut last = Instant::now();
+    while sends.try_next().await?.is_some() {
+        let now = Instant::now();
+        longest = longest.max(now - last);
+        last = now;
+    }
+    Ok(longest)
 }
 
 async fn query(node: &Node, by: By) -> Result<f64> {

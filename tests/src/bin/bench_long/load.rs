@@ -28,6 +28,15 @@ pub(crate) struct Figure {
     pub(crate) per_second: f64,
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
+    /// The longest time in which no request succeeded.
+    pub(crate) pause_ms: f64,
+}
+
+impl Figure {
+    pub(crate) fn latencies(self) -> String {
+        let Self { p50_ms, p99_ms, pause_ms, .. } = self;
+        format!("p50 {}, p99 {}, longest pause {}", ms(p50_ms), ms(p99_ms), ms(pause_ms))
+    }
 }
 
 /// A load that runs.
@@ -61,6 +70,7 @@ impl Running {
             per_second: number(&figure["messages_per_second"])?,
             p50_ms: number(&figure["latency"]["p50_ms"])?,
             p99_ms: number(&figure["latency"]["p99_ms"])?,
+            pause_ms: number(&figure["longest_gap_ms"])?,
         })
     }
 }
@@ -79,14 +89,19 @@ pub(crate) async fn figure(cluster: &Cluster, arguments: &[&str]) -> Result<Figu
     start(cluster, arguments).await?.figure().await
 }
 
-/// The median of several runs, by p99: a single run is decided by the disk's longest pause.
+/// The median of several runs, by p99: a single run is decided by the disk's longest pause. Its
+/// pause is the longest of all runs.
 pub(crate) async fn steady(cluster: &Cluster, arguments: &[&str]) -> Result<Figure> {
     let mut runs = Vec::with_capacity(STEADY_RUNS);
     for _ in 0..STEADY_RUNS {
         runs.push(figure(cluster, arguments).await?);
     }
     runs.sort_by(|one, other| one.p99_ms.total_cmp(&other.p99_ms));
-    Ok(runs.swap_remove(STEADY_RUNS / 2))
+    Ok(Figure { pause_ms: longest_pause(runs.iter().copied()), ..runs[STEADY_RUNS / 2] })
+}
+
+pub(crate) fn longest_pause(runs: impl Iterator<Item = Figure>) -> f64 {
+    runs.map(|run| run.pause_ms).fold(0.0, f64::max)
 }
 
 /// Sends at a steady rate well below the cluster's capacity, to measure latency.
@@ -94,9 +109,17 @@ pub(crate) fn paced<'a>(topic: &'a str, duration: &'a str) -> [&'a str; 7] {
     ["produce", "--topic", topic, "--rate", "2000", "--duration", duration]
 }
 
-/// Fills the log up to `bytes` with batches of 1 KiB messages. Returns the duration.
-pub(crate) async fn fill(cluster: &Cluster, topic: &str, bytes: u64) -> Result<Duration> {
+/// How a log was filled.
+pub(crate) struct Filled {
+    pub(crate) took: Duration,
+    /// The longest time in which no send succeeded.
+    pub(crate) pause_ms: f64,
+}
+
+/// Fills the log up to `bytes` with batches of 1 KiB messages.
+pub(crate) async fn fill(cluster: &Cluster, topic: &str, bytes: u64) -> Result<Filled> {
     let started = Instant::now();
+    let mut pause_ms = 0.0_f64;
     let (leader, _) = cluster.leader().await;
     let mut end = log_end(&leader).await?;
     let mut idle = 0;
@@ -109,13 +132,16 @@ pub(crate) async fn fill(cluster: &Cluster, topic: &str, bytes: u64) -> Result<D
         let rate = messages.div_ceil(seconds).to_string();
         let arguments = ["produce", "--topic", topic, "--duration", &duration, "--rate", &rate];
         let batches = ["--batch", "64", "--in-flight", "32", "--warm-up", "0s"];
-        start(cluster, &[&arguments[..], &batches].concat()).await?.end().await?;
+        let report = start(cluster, &[&arguments[..], &batches].concat()).await?.end().await?;
+        let gap = report["figures"][0]["longest_gap_ms"].as_f64();
+        pause_ms = pause_ms.max(gap.with_context(|| format!("no longest gap: {report:#}"))?);
+
         let now = log_end(&leader).await?;
         idle = if now > end { 0 } else { idle + 1 };
         ensure!(idle < IDLE_ROUNDS, "the log does not grow beyond {now} bytes");
         end = now;
     }
-    Ok(started.elapsed())
+    Ok(Filled { took: started.elapsed(), pause_ms })
 }
 
 pub(crate) async fn log_end(node: &tests::node::Node) -> Result<u64> {
@@ -147,7 +173,7 @@ pub(crate) fn ms(value: f64) -> String {
 /// Adds a row whose target is a p99 of at most `times` that of `before`.
 pub(crate) fn beside(table: &mut Table, label: &str, now: Figure, before: Figure, times: f64) {
     let ratio = now.p99_ms / before.p99_ms;
-    let measured = format!("p50 {}, p99 {}: {ratio:.1}x", ms(now.p50_ms), ms(now.p99_ms));
+    let measured = format!("{}; p99 is {ratio:.1}x", now.latencies());
     table.check(label, measured, format!("p99 at most {times}x"), ratio <= times);
 }
 

@@ -32,7 +32,7 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
 
 async fn measure(cluster: &Cluster, bytes: u64, over: &str, table: &mut Table) -> Result<()> {
     cluster.topic("long", 8).await;
-    let took = load::fill(cluster, "long", bytes).await?;
+    let took = load::fill(cluster, "long", bytes).await?.took;
     println!("  {} MiB of log in {took:.0?}", bytes >> 20);
     let follower = cluster.followers().await.remove(0);
     for (how, kill) in [("SIGTERM", false), ("SIGKILL", true)] {

@@ -30,14 +30,14 @@ pub(crate) async fn run(plan: Plan, table: &mut Table) -> Result<()> {
     let cluster = Cluster::of(3)
         .set("log.segment_size", &segment.to_string())
         .set("log.retention_bytes", &(bytes + bytes / 8).to_string())
+        .set("log.expire_unread", "true")
         .set("raft.snapshot_rate", &rate.to_string())
         .start()
         .await;
     cluster.topic("sent", 8).await;
     let duration = plan.duration();
     let before = load::figure(&cluster, &load::paced("sent", &duration)).await?;
-    let latency = format!("p50 {}, p99 {}", load::ms(before.p50_ms), load::ms(before.p99_ms));
-    table.note("2,000 sends a second before the snapshot", latency);
+    table.note("2,000 sends a second before the snapshot", before.latencies());
     let follower = cluster.followers().await.remove(0);
     let needs = load::log_end(&follower).await?;
     ensure!(follower.stop().await.success(), "{follower:?} did not stop well");
