@@ -108,7 +108,7 @@ fn code(error: &Error) -> Code {
         | Error::BroadcastDisabled(_)
         | Error::LogicalQueueElsewhere(_)
         | Error::QueueBeingAdded(_) => Code::Forbidden,
-        Error::NotDrained(_) => Code::BadRequest,
+        Error::NotDrained(_) | Error::NotForgettable { .. } => Code::BadRequest,
         Error::Unsupported(_) => Code::NotImplemented,
         Error::InvisibleTooSmall { .. } | Error::InvisibleTooLarge { .. } => {
             Code::IllegalInvisibleTime
@@ -117,7 +117,9 @@ fn code(error: &Error) -> Code {
         Error::TooManyEntries { .. } | Error::TooLarge { .. } => Code::PayloadTooLarge,
         Error::IllegalOffset(_) => Code::IllegalOffset,
         Error::NoOffset => Code::OffsetNotFound,
-        Error::Rejected(rejection) => rejection_code(*rejection),
+        Error::Rejected(rejection) | Error::TransactionLimit { limit: rejection, .. } => {
+            rejection_code(*rejection)
+        }
         Error::Lite(LiteError::LiteGroup(_)) => Code::IllegalConsumerGroup,
         Error::Lite(LiteError::LiteTopic(_)) => Code::IllegalTopic,
         Error::Lite(LiteError::MixedLiteTopics) => Code::IllegalLiteTopic,
@@ -126,7 +128,7 @@ fn code(error: &Error) -> Code {
         | Error::TooManyQueuesToScan
         | Error::TierNotSet
         | Error::LiveSetting { .. } => Code::BadRequest,
-        Error::Overloaded(_) | Error::QuotaExceeded(_) => Code::TooManyRequests,
+        Error::Overloaded(_) | Error::NoSpace(_) | Error::QuotaExceeded(_) => Code::TooManyRequests,
         Error::NotLeader { .. }
         | Error::Stopped
         | Error::PlacedElsewhere(_)
@@ -206,7 +208,9 @@ fn rejection_code(rejection: Rejection) -> Code {
         | Rejection::TransactionCommitted
         | Rejection::TransactionRolledBack
         | Rejection::TransactionParked => Code::InvalidTransactionId,
-        Rejection::TooManyTransactions { .. } => Code::TooManyRequests,
+        Rejection::TooManyTransactions { .. } | Rejection::TransactionShare { .. } => {
+            Code::TooManyRequests
+        }
         // Transient: capacity frees up as timers fire.
         Rejection::TooManyTimers { .. } => Code::TooManyRequests,
         Rejection::TooManyKeys { .. } => Code::TooManyRequests,

@@ -1,5 +1,6 @@
 //! Errors of broker operations, and the outcome that each implies.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::admin::{Pending, error::Cause};
@@ -174,6 +175,9 @@ pub enum Error {
     /// A limit is reached; nothing was proposed.
     #[error("too many requests: {0}")]
     Overloaded(Bound),
+    /// A size limit or the disk has no room for a send; nothing was proposed.
+    #[error("too many requests: no space: {0}")]
+    NoSpace(Arc<str>),
     /// A quota is exhausted; nothing was proposed.
     #[error("too many requests: the quota of {0} is exceeded")]
     QuotaExceeded(QuotaTarget),
@@ -205,6 +209,8 @@ pub enum Error {
         /// The underlying error.
         reason: String,
     },
+    #[error("consumer group {group} cannot forget topic {topic}: {why}")]
+    NotForgettable { group: proto::ConsumerGroup, topic: Topic, why: String },
     /// Removing the topic would lose this pending work.
     #[error("the topic is not drained on this broker: {}", listed(.0))]
     NotDrained(Vec<Pending>),
@@ -228,6 +234,12 @@ pub enum Error {
          has dedup_refuse_conflicts set"
     )]
     KeyConflict { topic: Topic, message_id: String },
+    #[error(
+        "the half message for topic {topic} was not stored: {limit}. List them with `mqadmin \
+         txList`, and decide them with `mqadmin txResolve`; a producer that responds to transaction \
+         checks decides those that are not parked"
+    )]
+    TransactionLimit { topic: Topic, limit: Rejection },
 }
 
 /// Why this broker group cannot take a send now. An access point sends it again, to its owner.
@@ -336,16 +348,19 @@ impl Error {
             | Error::IllegalOffset(_)
             | Error::NoOffset
             | Error::NotDrained(_)
+            | Error::NotForgettable { .. }
             | Error::BroadcastDisabled(_)
             | Error::LogicalQueueElsewhere(_)
             | Error::QueueBeingAdded(_)
             | Error::NoDedupKey { .. }
             | Error::KeyConflict { .. }
+            | Error::TransactionLimit { .. }
             | Error::BadSetting { .. }
             | Error::TooManyQueuesToScan
             | Error::TierNotSet
             | Error::LiveSetting { .. } => ErrorOutcome::Rejected,
             Error::Overloaded(_)
+            | Error::NoSpace(_)
             | Error::PlacedElsewhere(_)
             | Error::Placement(_)
             | Error::ClosedHere

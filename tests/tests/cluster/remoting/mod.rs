@@ -34,6 +34,7 @@ mod subscription_listings;
 mod subscriptions;
 mod tenants;
 mod tools;
+mod transaction_limit;
 
 use std::net::SocketAddr;
 

@@ -21,7 +21,7 @@ impl SendOps {
         let mut stored = match self.submit(&mut draft, deadline).await {
             Ok(stored) => stored.into_iter(),
             Err(error) => {
-                let error = self.name_conflict(&draft, error);
+                let error = self.explain(&draft, error);
                 return draft.messages.iter().map(|_| Err(error.clone())).collect();
             }
         };
@@ -67,11 +67,20 @@ impl SendOps {
         Ok(stored)
     }
 
-    fn name_conflict(&self, draft: &Draft<'_>, error: Error) -> Error {
-        let Error::Rejected(Rejection::KeyConflict { position }) = error else { return error };
-        let dedup = draft.proposed().nth(position).and_then(|incoming| incoming.dedup.as_ref());
-
-        self.conflict(draft.target, &dedup.expect("the command had this key").key)
+    /// Adds the names that a rejection lacks.
+    fn explain(&self, draft: &Draft<'_>, error: Error) -> Error {
+        match error {
+            Error::Rejected(Rejection::KeyConflict { position }) => {
+                let incoming = draft.proposed().nth(position);
+                let dedup = incoming.and_then(|incoming| incoming.dedup.as_ref());
+                self.conflict(draft.target, &dedup.expect("the command had this key").key)
+            }
+            Error::Rejected(
+                limit
+                @ (Rejection::TooManyTransactions { .. } | Rejection::TransactionShare { .. }),
+            ) => Error::TransactionLimit { topic: draft.target.topic.clone(), limit },
+            other => other,
+        }
     }
 
     fn receipt(

@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::generator_test::Generator;
 use super::table::{Command, level_of};
-use crate::machine::base::level::{LEVEL, READ_COUNTS};
+use crate::machine::base::level::{LEVEL, READ_COUNTS, TRANSACTION_SHARES};
 use crate::machine::base::limits::Limits;
 use crate::machine::base::{Digest, Outcome};
 use crate::machine::locks::state::Locks;
@@ -134,7 +134,8 @@ fn check_limits(state: &State, first_level: u32, coverage: &mut Coverage) {
     assert!(state.quotas().count() <= SMALL.quotas as usize);
     assert!(state.live_settings().count() <= SMALL.live_settings as usize);
     assert!(state.timers_pending() <= SMALL.timers);
-    assert!(state.transactions.len() <= SMALL.transactions as usize);
+    let shares = if state.level() >= TRANSACTION_SHARES { 2 } else { 1 };
+    assert!(state.transactions.len() <= shares * SMALL.transactions as usize);
     let locks = Locks::load(&*state.core.kv).unwrap().held.len();
     assert!(locks <= SMALL.queue_locks);
     let reached = [
@@ -158,6 +159,8 @@ fn check_queues(state: &State) {
         let halves = state.transactions(Some(name), false, 0, usize::MAX).len();
         let mut references = state.timers_pending_of(name) + halves as u64;
         let id = state.catalog.topics.id(name).unwrap();
+        assert_eq!(state.transactions.count_of(id) as usize, halves, "{name}");
+        assert!(halves <= SMALL.transactions as usize, "{name}");
         let mut copies = 0;
         for queue in topic.queues_from(QueueId(0)) {
             let held = topic.offsets(queue).unwrap();

@@ -83,6 +83,24 @@ pub(crate) const FORMER_READERS: u32 = 11;
 /// From this level on, a known key with other content is a conflict, and not only with another body.
 pub(crate) const CONTENT_CONFLICTS: u32 = 11;
 
+/// From this level on, the unresolved transactions of a topic leave room for those of the others.
+pub(crate) const TRANSACTION_SHARES: u32 = 12;
+
+/// From this level on, topics and consumer groups can give up unread messages, and those are counted.
+pub const EXPIRE_UNREAD: u32 = 12;
+
+/// From this level on, a consumer group can wait for a topic's messages before it has an offset.
+pub const KEEP_UNREAD: u32 = 12;
+
+/// From this level on, the log can have gaps.
+pub const LOG_GAPS: u32 = 12;
+
+/// From this level on, the last activity of consumer groups is recorded.
+pub const GROUP_ACTIVITY: u32 = 12;
+
+/// From this level on, a block that is delivered again is no longer renewed for its former holder.
+pub(crate) const ONE_RENEWER: u32 = 12;
+
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {

@@ -39,7 +39,9 @@ pub(crate) const RECALL_WINDOW: Duration = Duration::from_hours(24);
 pub const DEDUPE_WINDOW: Duration = Duration::from_secs(10 * 60);
 /// How many of the latest sends are deduplicated. They are kept in memory, at 40 bytes each.
 pub(crate) const DEDUPE_SENDS: u64 = 1 << 20;
-/// Unresolved transactions, including parked ones. They are kept in memory, at 250 bytes each.
+/// Unresolved transactions of one topic, including parked ones. The broker group has room for twice
+/// as many, and a topic gets no more once it holds as many as are left. Below feature level 12, all
+/// topics share this number. They are kept in memory, at 250 bytes each.
 pub const TRANSACTIONS: u32 = 262_144;
 /// How long a transaction's resolution is retained, in log time.
 pub(crate) const RESOLUTION_WINDOW: Duration = Duration::from_hours(24);

@@ -311,8 +311,13 @@ pub enum Rejection {
     TransactionRolledBack,
     #[error("the transaction was parked after its last check; an administrator must resolve it")]
     TransactionParked,
-    #[error("more than {max} unresolved transactions in this broker group")]
+    #[error("this broker group has reached its limit of {max} unresolved transactions")]
     TooManyTransactions { max: u32 },
+    #[error(
+        "the topic has {held} unresolved transactions, and may not have more than are left of this \
+         broker group's limit of {max}"
+    )]
+    TransactionShare { held: u32, max: u32 },
     #[error("the offsets to deliver are not ascending within their range")]
     BadPick,
     /// The command must be proposed again as a `WithMessage`.

@@ -6,7 +6,7 @@ use commitlog::{Bug, position::LogOffset};
 use proto::QueueOffset;
 
 use super::{TransactionApplier, commands::AppendHalf, keys, keys::half::Half};
-use crate::machine::base::{ApplyContext, Effect, Outcome, Rejection};
+use crate::machine::base::{ApplyContext, Effect, Outcome, Rejection, level};
 use crate::machine::queues::{DedupEntry, HALF};
 use crate::store::{self, TopicId};
 
@@ -29,11 +29,10 @@ impl TransactionApplier<'_> {
         if let Some((_, number)) = earlier.filter(|(queue, _)| *queue == HALF) {
             return Ok(outcome(number.0, true));
         }
-        if self.transactions.len() >= self.core.limits.transactions as usize {
-            return Ok(Outcome::Rejected(Rejection::TooManyTransactions {
-                max: self.core.limits.transactions,
-            }));
+        if let Err(rejection) = self.check_room(topic) {
+            return Ok(Outcome::Rejected(rejection));
         }
+
         self.core.count_sent(1);
         let transaction = at.delivery;
         let half = half_of(at, topic, c);
@@ -49,6 +48,25 @@ impl TransactionApplier<'_> {
             self.queues.dedupe.remember(seen, at.stamp)?;
         }
         Ok(outcome(transaction, false))
+    }
+
+    /// A topic gets no further transaction once it holds as many as the broker group has room left
+    /// for. Those that are not parked count too, because any of them may be parked later.
+    fn check_room(&self, topic: TopicId) -> Result<(), Rejection> {
+        let has_shares = self.core.level >= level::TRANSACTION_SHARES;
+        let of_one_topic = self.core.limits.transactions;
+        let max = if has_shares { 2 * of_one_topic } else { of_one_topic };
+
+        let left = (max as usize).saturating_sub(self.transactions.len());
+        if left == 0 {
+            return Err(Rejection::TooManyTransactions { max });
+        }
+
+        let held = self.transactions.count_of(topic);
+        if has_shares && held as usize >= left {
+            return Err(Rejection::TransactionShare { held, max });
+        }
+        Ok(())
     }
 }
 

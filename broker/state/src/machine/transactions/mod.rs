@@ -7,6 +7,8 @@ pub(crate) mod end;
 mod expire;
 mod half_keys;
 pub(crate) mod keys;
+#[cfg(test)]
+mod share_test;
 pub(crate) mod state;
 
 pub(crate) use commands::{

@@ -17,6 +17,8 @@ pub struct Transactions {
     unresolved: BTreeMap<u64, Half>,
     /// The keys of `unresolved`, by topic.
     by_topic: BTreeSet<(TopicId, u64)>,
+    /// How many of them each topic has. No count is 0.
+    counts: BTreeMap<TopicId, u32>,
     pub(crate) keys: HalfKeys,
     /// The next check time and number of each transaction that is not parked, by topic and sender.
     checks: BTreeMap<TopicId, BTreeMap<ClientId, Checks>>,
@@ -73,6 +75,11 @@ impl Transactions {
         self.unresolved.len()
     }
 
+    /// Number of a topic's unresolved transactions.
+    pub(crate) fn count_of(&self, topic: TopicId) -> u32 {
+        self.counts.get(&topic).copied().unwrap_or(0)
+    }
+
     /// Number of parked transactions.
     pub(crate) fn parked(&self) -> usize {
         self.parked
@@ -105,6 +112,12 @@ impl Transactions {
     pub(crate) fn take(&mut self, number: u64) -> Option<Half> {
         let half = self.unresolved.remove(&number)?;
         self.by_topic.remove(&(half.topic, number));
+        let count = self.counts.get_mut(&half.topic).expect("it is counted");
+        *count -= 1;
+        if *count == 0 {
+            self.counts.remove(&half.topic);
+        }
+
         if half.parked {
             self.parked -= 1;
         } else {
@@ -123,6 +136,7 @@ impl Transactions {
 
     fn index(&mut self, number: u64, half: &Half) {
         self.by_topic.insert((half.topic, number));
+        *self.counts.entry(half.topic).or_default() += 1;
         if half.parked {
             self.parked += 1;
         } else {
