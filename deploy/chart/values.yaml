@@ -117,11 +117,11 @@ specs:
   file: ""
   # A Secret with the users' secret keys, each under the user's name.
   secretName: ""
-  # Prefixes. What begins with one and is not in the file is deleted, with its messages. A rollback
-  # never prunes.
+  # Prefixes. What begins with one and is not in the file is deleted. The release fails if that would
+  # delete an unread message. A rollback never prunes.
   prune: []
-  # Fails the release if the file or a prune would delete an unread message. Recommended.
-  keepUnread: false
+  # Lets an install or upgrade that prunes delete unread messages.
+  deleteUnread: false
 
 namesrv:
   replicas: 3

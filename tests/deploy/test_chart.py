@@ -34,6 +34,8 @@ class Chart(unittest.TestCase):
             ("tier.url=file:///tier", "url"),
             ("tier.localTime=6", "localTime"),
             ("specs.prune={shop-}", "need specs.file"),
+            ("specs.deleteUnread=true", "needs specs.prune"),
+            ("specs.file=topics: [],specs.prune={a},specs.deleteUnread=true,specs.keepUnread=true", "contradicts"),
             ("restore.allowPartial=true", "need restore.from"),
             ("restore.from=s3://b,restore.backupIds.pay=a", "no broker group pay"),
             (f"{STANDBY},groups.broker-a.replicas=5", "a standby has 1 or 3 replicas"),
@@ -91,17 +93,24 @@ class Chart(unittest.TestCase):
             self.assertEqual(rendered.count(text), 1, text)
         for text in ["kind: Job", 'secretName: "keys"', 'value: "broker-a pay"']:
             self.assertEqual(rendered.count(text), 2, text)
-        self.assertNotIn("--keepUnread", rendered)
+        self.assertNotIn("--deleteUnread", rendered)
+
+    def test_only_a_value_that_names_the_loss_lets_a_prune_delete_unread_messages(self):
+        specs = "specs.file=topics: [],specs.prune={shop-}"
+        for value in ["true", "false"]:
+            self.assertNotIn("--deleteUnread", render("--set", f"{specs},specs.keepUnread={value}"))
+
+        documents = render("--set", f"{specs},specs.deleteUnread=true").split("\n---\n")
+        [job] = [text for text in documents if "--deleteUnread" in text]
+        self.assertNotIn("post-rollback", job)
 
     def test_a_rollback_never_prunes(self):
         for prune in ["", ",specs.prune={shop-}"]:
-            documents = render("--set", f"specs.file=topics: [],specs.keepUnread=true{prune}").split("\n---\n")
+            documents = render("--set", f"specs.file=topics: []{prune}").split("\n---\n")
             [rollback] = [text for text in documents if "post-rollback" in text]
             [upgrade] = [text for text in documents if "post-upgrade" in text]
             self.assertNotIn("--prune", rollback)
             self.assertEqual("--prune=shop-" in upgrade, bool(prune))
-            for job in [rollback, upgrade]:
-                self.assertIn("--keepUnread", job)
 
     def test_ip_families_reach_every_service(self):
         self.assertNotIn("ipFamil", render())

@@ -24,6 +24,7 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
         topic: ctx.params.text("topic").to_owned(),
         parked_only: ctx.params.has("parked"),
         after: ctx.params.text("after").to_owned(),
+        ..Default::default()
     };
     let needs_topic = request.topic.is_empty() && !ctx.api.may_read_cluster();
     let mut open = if needs_topic { Vec::new() } else { ctx.api.read(request).await.transactions };

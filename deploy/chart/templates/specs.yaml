@@ -2,6 +2,12 @@
 {{- if and (not $specs.file) (or $specs.prune $specs.secretName) }}
 {{- fail "the other specs values need specs.file" }}
 {{- end }}
+{{- if and $specs.deleteUnread (not $specs.prune) }}
+{{- fail "specs.deleteUnread needs specs.prune" }}
+{{- end }}
+{{- if and $specs.deleteUnread $specs.keepUnread }}
+{{- fail "specs.deleteUnread contradicts specs.keepUnread" }}
+{{- end }}
 {{- if and $specs.file (include "raftmq.isStandby" .) }}
 {{- fail "a standby takes no specs.file, because it copies topics and users from the first region" }}
 {{- end }}
@@ -66,8 +72,8 @@ spec:
             {{- range $job.prune }}
             - {{ print "--prune=" . | quote }}
             {{- end }}
-            {{- if $specs.keepUnread }}
-            - --keepUnread
+            {{- if and $job.prune $specs.deleteUnread }}
+            - --deleteUnread
             {{- end }}
             - --yes
           env:

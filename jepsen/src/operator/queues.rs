@@ -134,7 +134,7 @@ async fn retire(mqadmin: &Mqadmin<'_>, stages: &Stages) -> Result<()> {
     repeat(async || delete(PAYMENTS).await).await?;
     // Now only the offline groups block the deletion of this topic.
     delete(ORDERS).await?;
-    let line = format!("retireBroker -b {SECOND} --yes");
+    let line = format!("retireBroker -b {SECOND} --deleteHistory --yes");
     let all = TOPICS.map(|topic| Placement { topic, broker: SECOND });
     let retire_broker = async || mqadmin.attempt(Action::Retire, &line, &all).await;
     retire_broker().await?;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use proto::{
     Topic,
@@ -10,6 +10,7 @@ use proto::{
         ListPendingRequest, ListPendingResponse, Pending, RetireTopic, change_request::Change,
     },
     queues::is_internal,
+    trace,
 };
 use serde_json::json;
 
@@ -38,6 +39,10 @@ pub(crate) struct Retire {
     /// until then.
     #[arg(long = "keepHistory")]
     keep_history: bool,
+    /// Deletes the consumed messages, which a reset or a broadcasting consumer that is offline may
+    /// still need.
+    #[arg(long = "deleteHistory", conflicts_with = "keep_history")]
+    delete_history: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -50,11 +55,13 @@ impl Retire {
         if !alone.is_empty() {
             bail!(Failure::Rejected(write_permission::only_writable(&broker, &alone)));
         }
+        let history = list_pending(session, &broker).await?.history;
+        self.check_history(&broker, &history).context("nothing was changed")?;
+
         write_permission::preview_closing(session, &open, &broker, &self.confirmation).await?;
         let mut question = format!("close {broker} for sends, and remove its topics once drained");
-        let history = list_pending(session, &broker).await?.history;
         if !self.keep_history && !history.is_empty() {
-            terminal::warn(&history_warning(&broker, &history));
+            terminal::warn(&describe_history(&broker, &history));
             question += ", with their history";
         }
         self.confirmation.get(&question)?;
@@ -77,6 +84,9 @@ impl Retire {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
+        // Messages may have arrived since the first check.
+        self.check_history(&broker, &history)
+            .with_context(|| format!("{broker} is closed for sends, but keeps its topics"))?;
 
         let removed = topics_of(session, &broker).await?;
         for topic in &removed {
@@ -95,14 +105,30 @@ impl Retire {
         }
         Ok(report.line(format!("{broker} is retired: it hosts no topic, and can be stopped")))
     }
+
+    /// No broker can tell whether a broadcasting consumer that is offline still needs a message.
+    /// Traces are nobody's to consume.
+    fn check_history(&self, broker: &str, history: &[Pending]) -> Result<(), Failure> {
+        let has_messages = history.iter().any(|kept| kept.topic != trace::TOPIC);
+        if !has_messages || self.keep_history || self.delete_history {
+            return Ok(());
+        }
+
+        Err(Failure::Rejected(format!(
+            "{}. A broadcasting consumer that is offline may not have read them. Wait until they \
+             expire with --keepHistory, or save them with exportMessages -a {broker} and give them \
+             up with --deleteHistory",
+            describe_history(broker, history)
+        )))
+    }
 }
 
-fn history_warning(broker: &str, history: &[Pending]) -> String {
+fn describe_history(broker: &str, history: &[Pending]) -> String {
     let messages: u64 = history.iter().map(|kept| kept.count).sum();
     let topics: Vec<_> =
         history.iter().map(|kept| format!("{} of {}", kept.count, kept.topic)).collect();
     format!(
-        "retiring {broker} deletes {messages} messages that could be replayed until they expire ({}); --keepHistory waits for that",
+        "retiring {broker} deletes {messages} messages that could be replayed until they expire ({})",
         topics.join(", ")
     )
 }

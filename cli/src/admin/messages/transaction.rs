@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Transactions that a broker group lists in one call.
-const LISTED: usize = 1000;
+pub(super) const LISTED: usize = 1000;
 
 #[derive(Debug, Args)]
 pub(crate) struct List {
@@ -42,6 +42,7 @@ impl List {
             topic: self.topic.map(|topic| topic.to_string()).unwrap_or_default(),
             parked_only: self.parked,
             after: self.after.unwrap_or_default(),
+            ..Default::default()
         };
         let transactions = list(session, request).await?;
         let messages = half_messages(session, &transactions).await;
@@ -86,7 +87,7 @@ impl List {
     }
 }
 
-async fn list(
+pub(super) async fn list(
     session: &Session,
     request: ListTransactionsRequest,
 ) -> Result<Vec<Transaction>, Failure> {

@@ -17,6 +17,7 @@ use super::{
     rocketmq::pull::{Filter, Message, PULL_BATCH, Pull, SCAN_TIME},
     topic::{Side, Topic},
 };
+use crate::admin::session::specs;
 
 /// Begins or renews the hold, if the record's stage has one. Returns whether it has.
 pub(super) fn renew(record: &mut TopicMove, timeout_seconds: u32) -> bool {
@@ -120,6 +121,13 @@ impl Topic<'_> {
                 change.hosts.push(changed);
             }
         }
-        if change.hosts.is_empty() { Ok(()) } else { self.new.update(change).await }
+        if change.hosts.is_empty() {
+            return Ok(());
+        }
+
+        let mut request = specs::topic_request(change);
+        request.hide_unread = hold;
+        specs::alter(self.new.session, request).await?;
+        Ok(())
     }
 }

@@ -83,8 +83,10 @@ pub(crate) fn has_warned() -> bool {
 }
 
 /// Prints the warning of a change without making it.
-pub(crate) async fn preview(session: &Session, change: TopicSpec) -> Result<(), Failure> {
-    let mut request = topic_request(change);
+pub(crate) async fn preview(
+    session: &Session,
+    mut request: AlterSpecRequest,
+) -> Result<(), Failure> {
     request.dry_run = true;
     alter(session, request).await.map(drop)
 }

@@ -54,9 +54,17 @@ pub(crate) struct Apply {
     /// section. May be repeated.
     #[arg(long, value_name = "PREFIX", value_parser = prefix)]
     prune: Vec<String>,
-    /// Changes nothing if a lower limit or --prune would delete an unread message.
+    /// Lets --prune and lower limits delete unread messages.
+    #[arg(long = "deleteUnread", alias = "delete-unread")]
+    delete_unread: bool,
+    /// Allows a read count that hides unread messages from consumers, or that is below the write
+    /// count.
+    #[arg(long = "hideUnread", alias = "hide-unread")]
+    hide_unread: bool,
+    /// The default: changes nothing if an unread message would be deleted or hidden.
     #[arg(long = "keepUnread", alias = "keep-unread")]
-    keep_unread: bool,
+    #[arg(conflicts_with_all = ["delete_unread", "hide_unread"])]
+    _keep_unread: bool,
     /// A directory with the secret keys of users, each in a file with the user's name.
     #[arg(long = "secretsDir", value_name = "DIR")]
     secrets: Option<PathBuf>,
@@ -78,7 +86,13 @@ impl Apply {
         }
         let wanted = Wanted::read(&self.files, self.secrets.as_deref())?;
         let session = &session.within(self.cluster.as_deref()).await?;
-        let (drifts, leftovers) = self.compare(session, &wanted).await?;
+        let (mut drifts, leftovers) = self.compare(session, &wanted).await?;
+        for drift in &mut drifts {
+            if let Step::Alter(request) = &mut drift.step {
+                request.hide_unread = self.hide_unread;
+            }
+        }
+
         if !as_json {
             // A closed pipe must not leave the cluster half changed.
             let _ = print(&drifts);
@@ -96,7 +110,7 @@ impl Apply {
             return Ok(report.line("the cluster matches the files"));
         }
 
-        if self.keep_unread {
+        if !self.delete_unread {
             keep_unread::check(session, &drifts).await.context("nothing was changed")?;
         }
         let expires_unread = warn_of_expiry(session, &drifts).await;
@@ -105,6 +119,7 @@ impl Apply {
         if self.dry_run {
             // A user who may only read can still look for drift.
             if let Err(error) = checked {
+                keep_unread::check_read_counts(session, &drifts).await?;
                 terminal::warn(&format!("this user's run would fail: {error:#}"));
             }
             let counts = format!("{created} to create, {updated} to update, {deleted} to delete");
@@ -126,7 +141,7 @@ impl Apply {
     }
 
     async fn change(&self, session: &Session, drifts: Vec<Drift>, fence: &mut Fence) -> Result<()> {
-        if self.keep_unread {
+        if !self.delete_unread {
             fence.close(session, &drifts).await.context("nothing was applied")?;
         }
 

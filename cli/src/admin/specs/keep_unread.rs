@@ -1,9 +1,12 @@
-//! `apply --keepUnread`: refuses the changes that would delete an unread message.
+//! Refuses the changes of `apply` that would delete an unread message.
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use proto::{
-    admin::{PreviewDeletionRequest, TopicHost, TopicSpec, message_count::Kind},
+    admin::{
+        AlterSpecRequest, PreviewDeletionRequest, TopicHost, TopicSpec, error::Cause,
+        message_count::Kind,
+    },
     v2::Permission,
 };
 
@@ -19,7 +22,7 @@ use crate::{
             specs::{Specs, alter, topic_request},
         },
     },
-    failure::Failure,
+    failure::{CausedFailure, Failure},
     terminal,
 };
 
@@ -34,7 +37,8 @@ pub(super) async fn check(session: &Session, drifts: &[Drift]) -> Result<()> {
     ensure!(
         losses.is_empty(),
         Failure::Rejected(format!(
-            "--keepUnread found unread messages at risk: {}",
+            "found unread messages at risk: {}. Correct the files, wait for the consumers, or give \
+             the messages up with --deleteUnread",
             losses.join("; ")
         ))
     );
@@ -44,9 +48,9 @@ pub(super) async fn check(session: &Session, drifts: &[Drift]) -> Result<()> {
 async fn loss(session: &Session, drift: &Drift) -> Result<Option<String>> {
     let Some(request) = preview_request(drift) else { return Ok(None) };
     let title = drift.title();
-    let mut counts = deletion::count(session, request)
-        .await
-        .with_context(|| format!("--keepUnread cannot count the unread messages of {title}"))?;
+    let mut counts = deletion::count(session, request).await.with_context(|| {
+        format!("count the unread messages of {title} (--deleteUnread goes on without that)")
+    })?;
 
     counts.retain(|item| match item.kind() {
         Kind::Copies | Kind::Objects => false,
@@ -62,11 +66,29 @@ fn preview_request(drift: &Drift) -> Option<PreviewDeletionRequest> {
     }
 
     let mut request = Deletion::Topic(&drift.name).request();
-    // Hidden messages would expire unread, so the whole topic is counted then.
-    if !drift.hides_queues {
-        request.limits = Some(drift.new_limits()?);
-    }
+    request.limits = Some(drift.new_limits()?);
     Some(request)
+}
+
+/// Fails if the brokers refuse queue counts for hiding unread messages. Their other objections, such
+/// as a missing permission, do not fail a dry run.
+pub(super) async fn check_read_counts(session: &Session, drifts: &[Drift]) -> Result<()> {
+    for drift in drifts {
+        let Step::Alter(request) = &drift.step else { continue };
+        if request.topic.as_ref().is_none_or(|change| change.hosts.is_empty()) {
+            continue;
+        }
+
+        let request = AlterSpecRequest { dry_run: true, ..AlterSpecRequest::clone(request) };
+        let call = session.call(request, |mut c, r| async move { c.alter_spec(r).await });
+        if let Ok(response) = Box::pin(call).await
+            && let Err(refusal) = CausedFailure::of(response.error)
+            && refusal.is_rejected(Cause::HidesUnread)
+        {
+            return Err(refusal.failure).context("nothing was changed");
+        }
+    }
+    Ok(())
 }
 
 /// Keeps sends out of the pruned topics from their last check until their deletion.

@@ -36,8 +36,6 @@ pub(super) struct Drift {
     pub(super) differences: Vec<SpecDifference>,
     /// What else the operator should know, such as the messages that a deletion removes.
     pub(super) note: Option<String>,
-    /// Whether it lowers a read count, which hides queues from consumers.
-    pub(super) hides_queues: bool,
     pub(super) step: Step,
 }
 
@@ -59,15 +57,7 @@ impl Drift {
                 (Action::Create, differences(&Entry::new(), &given))
             }
         };
-        Some(Self {
-            action,
-            kind,
-            name: name.to_owned(),
-            differences,
-            note: None,
-            hides_queues: false,
-            step: step(),
-        })
+        Some(Self { action, kind, name: name.to_owned(), differences, note: None, step: step() })
     }
 
     /// Notes the broker groups that lack the newest settings. Without another drift, `step` writes
@@ -89,7 +79,6 @@ impl Drift {
             name: name.to_owned(),
             differences: Vec::new(),
             note: None,
-            hides_queues: false,
             step: step(),
         });
         Some(Self { note: Some(format!("differs on {}", lagging.join(", "))), ..drift })
@@ -189,16 +178,8 @@ pub(super) fn topic(
         step,
     );
 
-    let hides_queues = old.is_some_and(|old| lowers_read_count(old, &new));
     let note = (!missing.is_empty()).then(|| format!("missing on {}", missing.join(", ")));
-    Ok(drift.map(|drift| Drift { note, hides_queues, ..drift }))
-}
-
-fn lowers_read_count(old: &TopicSpec, new: &TopicSpec) -> bool {
-    old.hosts.iter().any(|before| {
-        let after = new.hosts.iter().find(|host| host.broker_name == before.broker_name);
-        after.is_some_and(|after| after.read_queues() < before.read_queues())
-    })
+    Ok(drift.map(|drift| Drift { note, ..drift }))
 }
 
 /// The settings that each broker group is to have.

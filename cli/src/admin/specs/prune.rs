@@ -99,7 +99,6 @@ fn deletion(kind: &'static str, name: &str, note: Option<String>, step: Step) ->
         name: name.to_owned(),
         differences: Vec::new(),
         note,
-        hides_queues: false,
         step,
     }
 }

@@ -35,7 +35,6 @@ pub(super) async fn compare(
                 name: name.to_owned(),
                 differences: Vec::new(),
                 note: None,
-                hides_queues: false,
                 step: step(),
             });
             let difference = SpecDifference {

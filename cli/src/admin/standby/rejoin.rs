@@ -24,9 +24,9 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(90);
 pub(crate) struct Rejoin {
     #[command(flatten)]
     selection: Selection,
-    /// Also discards messages that are unreadable, or that an export may have missed.
-    #[arg(long)]
-    force: bool,
+    /// Discards the only copy of lost messages that no export has, or that are unreadable.
+    #[arg(long = "discardUnexported", visible_alias = "force")]
+    discard_unexported: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -56,9 +56,9 @@ impl Rejoin {
         levels::check(session, &replicas).await?;
 
         let discard = Discard::of(session, &groups, !self.confirmation.is_given()).await?;
-        if !self.force && !discard.objections.is_empty() {
+        if !self.discard_unexported && !discard.objections.is_empty() {
             bail!(Failure::Rejected(format!(
-                "nothing was changed. {}. Save them with exportLostMessages, or give them up with --force",
+                "nothing was changed. {}. Save them with exportLostMessages, or give them up with --discardUnexported",
                 discard.objections.join(". ")
             )));
         }
@@ -103,7 +103,7 @@ impl Rejoin {
         replica: &Replica,
         dry_run: bool,
     ) -> Result<(), Failure> {
-        let request = RejoinRequest { dry_run, force: self.force };
+        let request = RejoinRequest { dry_run, force: self.discard_unexported };
         replica
             .call(
                 |mut client| async move { client.rejoin(session.operator.request(request)).await },

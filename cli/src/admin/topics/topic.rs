@@ -53,6 +53,10 @@ pub(crate) struct Update {
     /// Without -r, surplus queues stay readable.
     #[arg(short = 'w', long = "writeQueueNums")]
     write_queues: Option<u32>,
+    /// Allows a read count that hides unread messages from consumers, or that is below the write
+    /// count.
+    #[arg(long = "hideUnread", alias = "hide-unread")]
+    hide_unread: bool,
     /// 2: write, 4: read, 6: both; with -b on those brokers only [default for a new topic: 6].
     #[arg(short = 'p', long = "perm")]
     permission: Option<u8>,
@@ -105,8 +109,10 @@ impl Update {
         if old.is_none() || self.names_route() || order.is_some() || !has_others {
             change.hosts = self.hosts(session, old.as_ref(), order).await?;
         }
+        let mut request = specs::topic_request(change.clone());
+        request.hide_unread = self.hide_unread;
         if old.is_some() && !self.dry_run && self.confirmation.is_interactive() {
-            specs::preview(session, change.clone()).await?;
+            specs::preview(session, request.clone()).await?;
             if specs::has_warned() {
                 self.confirmation.get("change the topic all the same")?;
             }
@@ -116,7 +122,6 @@ impl Update {
         limits.extend(self.local_time_ms.map(local_time::describe));
         limits.extend(self.trace.map(describe_tracing));
 
-        let mut request = specs::topic_request(change);
         request.dry_run = self.dry_run;
         let altered = specs::alter(session, request).await?;
 
@@ -327,6 +332,7 @@ impl UpdatePermission {
             broker: self.broker,
             read_queues: None,
             write_queues: None,
+            hide_unread: false,
             permission: Some(self.permission),
             attributes: None,
             ordered: None,

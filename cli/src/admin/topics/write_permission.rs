@@ -166,7 +166,8 @@ pub(crate) async fn preview_closing(
     confirmation: &Confirmation,
 ) -> Result<(), Failure> {
     for topic in topics.iter().filter(|_| confirmation.is_interactive()) {
-        specs::preview(session, change(lookup::name(topic), broker, 0, None)).await?;
+        let closing = change(lookup::name(topic), broker, 0, None);
+        specs::preview(session, specs::topic_request(closing)).await?;
     }
     Ok(())
 }

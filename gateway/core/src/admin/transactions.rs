@@ -12,7 +12,8 @@ use super::{AdminFanout, calls};
 use crate::{Caller, status::Refusal};
 
 impl AdminFanout {
-    /// Lists the transactions of every broker group, or of the one that the `after` cursor names.
+    /// Lists the transactions of every broker group, or of the one that the request or its `after`
+    /// cursor names.
     pub(super) async fn transactions(
         &self,
         caller: &Caller,
@@ -22,6 +23,12 @@ impl AdminFanout {
             let group = transaction_group(&request.after)?;
             return self.call::<calls::ListTransactions>(caller, &group, request).await;
         }
+        if !request.broker_name.is_empty() {
+            return self
+                .call_named::<calls::ListTransactions>(caller, request, |r| &r.broker_name)
+                .await;
+        }
+
         let responses =
             self.call_all::<calls::ListTransactions>(caller, request, |a| a.error.take()).await?;
         Ok(ListTransactionsResponse {

@@ -7,9 +7,11 @@ use proto::{
     Topic,
     acl::Actions,
     admin::{
-        AlterSpecRequest, ChangeRequest, ListQueueConfigsRequest, QueueConfig, RetireTopic,
-        TopicHost, TopicOptions, TopicSpec, UpdateTopicRequest, change_request::Change,
+        AlterSpecRequest, ChangeRequest, ListQueueConfigsRequest, ListSpecsRequest,
+        PreviewDeletionRequest, QueueConfig, RetireTopic, TopicHost, TopicOptions, TopicSpec,
+        UpdateTopicRequest, change_request::Change, message_count::Kind,
     },
+    name::owning_group,
     queues::{self, can_read, can_write},
     remoting::{
         self,
@@ -213,6 +215,8 @@ pub(crate) async fn delete_list(call: &mut Call) -> Outcome {
 
 async fn delete_here(call: &mut Call, topic: &Topic) -> Result<(), Rejection> {
     call.authorize("DeleteTopic", [on_topic(topic, Actions::DELETE)])?;
+    check_dead_letters(call, topic).await?;
+
     let broker = call.broker_group().await?;
     let hosts = queue_configs(call, topic.as_str()).await?;
     let (here, others): (Vec<_>, Vec<_>) =
@@ -230,6 +234,31 @@ async fn delete_here(call: &mut Call, topic: &Topic) -> Result<(), Rejection> {
         Change::RetireTopic(RetireTopic { topic, broker_name, force: true })
     };
     admin!(call, admin.change, ChangeRequest { change: Some(change) });
+    Ok(())
+}
+
+/// Apache's tools delete a consumer group's dead-letter topic in passing, just after the consumer
+/// group. While the consumer group exists, the operator has named that topic.
+async fn check_dead_letters(call: &mut Call, topic: &Topic) -> Result<(), Rejection> {
+    let Some(group) = owning_group(topic.as_str()).filter(|_| topic.is_dead_letters()) else {
+        return Ok(());
+    };
+
+    let preview =
+        PreviewDeletionRequest { group: group.to_owned(), skip_queues: true, ..Default::default() };
+    let mut counts = admin!(call, admin.preview_deletion, preview).counts;
+    counts.retain(|item| item.kind() == Kind::DeadLetters);
+    let pending: u64 = counts.iter().map(|item| item.count).sum();
+    if pending == 0 {
+        return Ok(());
+    }
+
+    let list = ListSpecsRequest { group: group.to_owned(), ..Default::default() };
+    if admin!(call, admin.list_specs, list).groups.is_empty() {
+        return Err(Rejection::invalid(format!(
+            "{topic} stays, because it has {pending} dead letters of the deleted consumer group {group}. With RaftMQ's mqadmin, save them with exportMessages -g {group}, or give them up with discardDeadLetters -g {group}"
+        )));
+    }
     Ok(())
 }
 

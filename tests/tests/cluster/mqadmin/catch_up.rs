@@ -125,7 +125,8 @@ async fn a_failed_deletion_deletes_nothing_later_and_its_leftovers_are_shown() {
     }
 
     // It is drift if the file lists it, or prunes it.
-    let prune = format!("apply -f {} --prune shared --dryRun", shell.file("none.yaml", "topics:"));
+    let none = shell.file("none.yaml", "topics:");
+    let prune = format!("apply -f {none} --prune shared --deleteUnread --dryRun");
     assert_has(&shell.exits(DRIFT, &prune).await, "- topic shared");
     let file = shell.file("shared.yaml", "topics: {shared: {queues: 1}}");
     assert_has(&shell.ok(&format!("apply -f {file}")).await, "~ topic shared: missing on broker-a");

@@ -102,7 +102,8 @@ async fn a_change_counts_the_unread_messages_and_asks_at_a_terminal() {
 
     let file = cluster.scratch.path().join("mq.yaml");
     std::fs::write(&file, "topics:\n  orders: {queues: 1, retention: 1ms}").expect("a file");
-    let preview = Shell(&cluster).exits(5, &format!("apply -f {} --dryRun", file.display())).await;
+    let apply = format!("apply -f {} --deleteUnread --dryRun", file.display());
+    let preview = Shell(&cluster).exits(5, &apply).await;
     assert_has(&preview, "10 unread messages of orders will expire");
     assert_has(&preview, "retention: (not set) -> 1ms");
     for (line, text) in [

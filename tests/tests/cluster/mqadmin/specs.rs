@@ -79,13 +79,14 @@ async fn apply_corrects_drift_and_prunes_only_within_its_prefix() {
     assert_has(&refused, "typo.yaml: line 3: unknown key queus; did you mean queues?");
     let late = shell.file("late.yaml", "topics:\n  new: {}\n  other: {brokers: [broker-x]}\n");
     assert_has(&shell.exits(1, &format!("apply -f {late} --yes")).await, "nothing was changed");
-    let preview = shell.exits(5, &format!("apply -f {file} --prune shop- --dryRun")).await;
+    let prune = format!("apply -f {file} --prune shop- --deleteUnread");
+    let preview = shell.exits(5, &format!("{prune} --dryRun")).await;
     assert_has(&preview, "- topic shop-old: 7 messages");
     assert_has(&preview, "retention: forever ->");
-    assert_ne!(shell.run(&format!("apply -f {file} --prune shop-")).await.0, 0);
+    assert_ne!(shell.run(&prune).await.0, 0);
     assert_eq!(shell.ok("exportSpec").await, before);
 
-    shell.ok(&format!("apply -f {file} --prune shop- --yes")).await;
+    shell.ok(&format!("{prune} --yes")).await;
     let after = shell.json("exportSpec").await;
     let expected = serde_json::json!({
         "topics": { "other": { "queues": 1 }, "shop-orders": { "queues": 2 } },

@@ -311,7 +311,7 @@ impl Tour {
         let specs = "topics:\n  orders-copy: {queues: 4, retention: 30days}\n";
         fs::write(format!("{scratch}/mq.yaml"), specs).expect("a file");
         for line in [
-            "apply -f DIR/mq.yaml --keepUnread",
+            "apply -f DIR/mq.yaml",
             "exportSpec --prefix orders",
             "exportMessages -t orders -f DIR/orders.jsonl",
             "importMessages -t orders-copy -f DIR/orders.jsonl",

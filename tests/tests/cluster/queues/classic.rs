@@ -98,8 +98,13 @@ impl Client {
 
     /// Sends the request of Apache's `updateTopic -b` and `updateTopicPerm -b`.
     pub(super) async fn update_topic(&mut self, read: u32, write: u32, perm: u32) {
+        let response = self.try_update_topic(read, write, perm).await;
+        assert_eq!(response.code, 0, "{}", response.remark);
+    }
+
+    pub(super) async fn try_update_topic(&mut self, read: u32, write: u32, perm: u32) -> Frame {
         let update = Frame::new(17).with("topic", TOPIC).with("perm", perm);
-        self.connection.ok(update.with("readQueueNums", read).with("writeQueueNums", write)).await;
+        self.connection.call(update.with("readQueueNums", read).with("writeQueueNums", write)).await
     }
 }
 

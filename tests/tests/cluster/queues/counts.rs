@@ -54,7 +54,7 @@ async fn stale_sends_to_fewer_queues_are_delivered_across_a_leader_change() {
     assert_eq!(client.consume(7).await, ["first-7-0"]);
 
     // A queue that is no longer read passes its sends on to one that is.
-    client.update_topic(4, 4, 6).await;
+    admin(&cluster, &format!("updateTopic -t {TOPIC} -r 4 --hideUnread")).await;
     client.send(7..8, 1, "second").await;
     assert_eq!(client.consume(3).await, ["first-3-0", "second-7-0"]);
     assert_ne!(client.try_send(8, "no such queue").await.code, 0);
@@ -69,7 +69,7 @@ async fn new_queues_are_not_read_before_the_read_count_is_raised() {
     admin(&cluster, "updateSubGroup -g billing -o true").await;
     let mut classic = Client::of(&cluster, A, "classic").await;
     classic.send(0..2, 1, "early").await;
-    classic.update_topic(2, 4, 6).await;
+    admin(&cluster, &format!("updateTopic -t {TOPIC} -r 2 -w 4 --hideUnread")).await;
     until_route(&cluster, &[[2, 4, 6]]).await;
     classic.send(2..4, 5, "late").await;
 

@@ -83,7 +83,8 @@ async fn no_message_overtakes_one_on_a_broker_group_that_is_being_retired() {
     let (cluster, producer, ledger) = start_ordered(1, &format!("{A},{B}")).await;
     send(&producer, 0).await;
     let held = hold(&ledger, MESSAGE_GROUPS).await;
-    let (code, output) = try_admin(&cluster, &format!("retireBroker -b {B} --yes")).await;
+    let retire = format!("retireBroker -b {B} --deleteHistory --yes");
+    let (code, output) = try_admin(&cluster, &retire).await;
     assert!(code == 1 && output.contains("unconsumed"), "{code}: {output}");
     send(&producer, 1).await;
     assert_eq!(available(&ledger).await, 0);
@@ -246,11 +247,21 @@ async fn a_retirement_names_the_history_that_it_deletes() {
     consume(&consumer(&cluster, "billing").await, 40).await;
     let on_b = crate::delivery::stored(&cluster, TOPIC).await[1];
 
+    // A broadcasting consumer that is restarting may still need these.
+    let specs = admin(&cluster, "exportSpec").await;
+    let (code, output) = try_admin(&cluster, &format!("retireBroker -b {B} --yes")).await;
+    assert_eq!(code, 1, "{output}");
+    for text in [&format!("{on_b} of {TOPIC}"), "--keepHistory", "--deleteHistory"] {
+        assert!(output.contains(text), "{text}: {output}");
+    }
+    assert_eq!(admin(&cluster, "exportSpec").await, specs, "it has closed the broker group");
+
     let (code, output) =
         try_admin(&cluster, &format!("retireBroker -b {B} --yes --keepHistory")).await;
     assert!(code == 1 && output.contains(&format!("{on_b} ")), "{code}: {output}");
     assert_eq!(stored(&cluster).await, 40);
-    let (code, output) = try_admin(&cluster, &format!("retireBroker -b {B} --yes")).await;
+    let retire = format!("retireBroker -b {B} --deleteHistory --yes");
+    let (code, output) = try_admin(&cluster, &retire).await;
     let warning = format!("warning: retiring {B} deletes {on_b} messages");
     assert!(code == 0 && output.contains(&warning), "{code}: {output}");
     cluster.finish().await;

@@ -6,6 +6,7 @@ mod dedup;
 mod guarantees;
 mod handover;
 mod held_pulls;
+mod hidden;
 mod removal;
 mod repeats;
 mod starting;

@@ -22,7 +22,8 @@ async fn send(cluster: &Cluster, numbers: std::ops::Range<u32>) {
 
 /// The kinds that `retireBroker` waits for, each after its topic.
 async fn waits_for(cluster: &Cluster) -> Vec<String> {
-    let (code, output) = try_admin(cluster, &format!("retireBroker -b {B} --yes --json")).await;
+    let retire = format!("retireBroker -b {B} --deleteHistory --yes --json");
+    let (code, output) = try_admin(cluster, &retire).await;
     assert_eq!(code, 1, "{output}");
     // Standard error has a warning before the report, and the failure after it.
     let from_report = &output[output.find('{').unwrap_or(0)..];
@@ -103,7 +104,8 @@ async fn a_broker_group_is_retired_once_its_retries_and_dead_letters_are_gone() 
     assert_eq!(waits_for(&cluster).await, ["%RETRY%billing unconsumed"]);
     let retries = Frame::new(15).with("consumerGroup", "billing").with("topic", "%RETRY%billing");
     billing.connection.ok(retries.with("queueId", 0).with("commitOffset", 2)).await;
-    let retired = admin(&cluster, &format!("retireBroker -b {B} --wait 5 --yes")).await;
+    let retired =
+        admin(&cluster, &format!("retireBroker -b {B} --wait 5 --deleteHistory --yes")).await;
     assert_eq!(retired["removed"], json!([TOPIC, "%RETRY%billing", "%DLQ%billing"]));
 
     // Nothing names it any more, so the cluster works without it.

@@ -34,7 +34,7 @@ async fn a_group_that_reads_a_topic_is_never_new_to_one_of_its_queues() {
     expire_all(&cluster).await;
     a.send(0..4, 1, "history").await;
 
-    a.update_topic(2, 2, 6).await;
+    admin(&cluster, &format!("updateTopic -t {TOPIC} -b {A} -r 2 -w 2 --hideUnread")).await;
     a.join("CLUSTERING").await;
     for queue in 0..2 {
         assert_eq!(a.consume(queue).await, [""; 0], "a new group starts at the end");

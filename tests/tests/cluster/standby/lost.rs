@@ -51,6 +51,23 @@ fn assert_forced(node: &Node, operation: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rejoin_without_an_export_needs_the_flag_that_names_the_loss() {
+    let regions = Regions::start(Cluster::of(1), 1, &[]).await;
+    let first = regions.at_first();
+    regions.second[0].nodes[0].kill();
+    assert_eq!(regions.producer(first).send(50, 2).await, 50);
+
+    fail_over(&regions).await;
+    regions.first.nodes[0].start();
+    until_readable(&regions, 1).await;
+
+    // The second refusal shows that the first has discarded nothing.
+    regions.expect(first, "rejoinStandby --yes", 1, "--discardUnexported").await;
+    regions.expect(first, "rejoinStandby --yes", 1, "has 50 lost messages").await;
+    regions.expect(first, "rejoinStandby --yes --discardUnexported", 0, "copies the data").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_the_export_has_not_heard_keeps_its_messages() {
     let regions = Regions::start(Cluster::of(3), 1, &[]).await;
     let first = regions.at_first();
@@ -129,7 +146,7 @@ async fn an_export_names_the_messages_of_a_lost_bucket_and_the_deleted_ones() {
     assert_eq!(exported(&regions, "orders"), 5);
 
     regions.expect(first, "rejoinStandby --yes", 1, unreadable).await;
-    regions.expect(first, "rejoinStandby --yes --force", 0, unreadable).await;
+    regions.expect(first, "rejoinStandby --yes --discardUnexported", 0, unreadable).await;
     assert_forced(standby, "Standby/Promote");
     assert_forced(old, "Standby/Rejoin");
 }

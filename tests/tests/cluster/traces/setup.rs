@@ -60,7 +60,7 @@ async fn tracing_follows_a_topic_to_another_broker_group_and_lets_the_first_reti
     let timeline = Timeline::of(&cluster, "-k second").await;
     assert_eq!(timeline.all("SENT")[0]["broker"], "broker-b");
 
-    let (_, output) = run(&cluster, "retireBroker -b broker-a --yes --json").await;
+    let (_, output) = run(&cluster, "retireBroker -b broker-a --deleteHistory --yes --json").await;
     assert!(!output.contains(r#""topic": "RMQ_TRACE_TOPIC""#), "{output}");
     cluster.finish().await;
 }

@@ -131,7 +131,7 @@ impl LocalAdmin {
         &self,
         request: ListTransactionsRequest,
     ) -> Result<ListTransactionsResponse, Error> {
-        let ListTransactionsRequest { topic, parked_only, after } = request;
+        let ListTransactionsRequest { topic, parked_only, after, .. } = request;
         let topic = (!topic.is_empty()).then(|| topic.parse::<Topic>()).transpose()?;
         let after = match after.as_str() {
             "" => 0,

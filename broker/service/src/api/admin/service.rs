@@ -478,7 +478,13 @@ impl Admin for LocalAdmin {
         request: Request<PreviewDeletionRequest>,
     ) -> Result<Response<PreviewDeletionResponse>, Status> {
         self.leading()?;
-        let preview = self.broker.retention.preview_deletion(request.into_inner(), deadline());
+        let request = request.into_inner();
+        if let Some(queues) = request.queues {
+            let unread = self.broker.unread_in_queues(&request.topic, queues, deadline());
+            return respond!(PreviewDeletionResponse, unread.await);
+        }
+
+        let preview = self.broker.retention.preview_deletion(request, deadline());
         respond!(PreviewDeletionResponse, preview.await)
     }
 

@@ -2,6 +2,7 @@
 
 pub mod cleanup;
 mod diagnosis;
+mod hidden_queues;
 mod remove_topic;
 pub mod rollouts;
 mod runtime;

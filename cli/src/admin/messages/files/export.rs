@@ -12,7 +12,7 @@ use clap::Args;
 use proto::{BrokerName, ConsumerGroup, TagFilter, Topic, admin::BrowseMessagesRequest, queues};
 use serde_json::json;
 
-use super::record::Record;
+use super::{omitted, record::Record};
 use crate::{
     admin::{
         messages::{
@@ -57,6 +57,10 @@ pub(crate) struct Export {
     /// all.
     #[arg(long = "includeResent")]
     include_resent: bool,
+    /// Leaves out the delayed messages that are not due, and the half messages of open transactions.
+    /// Without it, a topic that has any is refused.
+    #[arg(long = "omitPending")]
+    omit_pending: bool,
 }
 
 #[derive(Default)]
@@ -75,6 +79,10 @@ impl Export {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let topic = self.topic.clone().or(self.group.as_ref().map(dead_letter_topic));
         let topic = topic.context("give a topic or a consumer group")?;
+        if !self.omit_pending && !topic.is_dead_letters() {
+            omitted::check(session, &topic, self.broker.as_ref()).await?;
+        }
+
         let Some(path) = self.file.as_deref().filter(|path| path.as_os_str() != "-") else {
             return match self.write(session, &topic, io::stdout()).await {
                 // The reader closed the pipe, as in `exportMessages | head -1`.

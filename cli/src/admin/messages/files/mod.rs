@@ -3,5 +3,6 @@
 pub(crate) mod export;
 pub(crate) mod import;
 mod input;
+mod omitted;
 mod pace;
 pub(crate) mod record;

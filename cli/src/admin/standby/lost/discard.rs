@@ -1,7 +1,6 @@
 //! Finds the lost messages that a rejoin would destroy without the operator's knowledge.
 
 use anyhow::Result;
-use proto::standby_rpc::Standing;
 
 use super::histories::History;
 use super::scan::Scan;
@@ -11,7 +10,7 @@ use crate::admin::standby::groups::Group;
 #[derive(Default)]
 pub(crate) struct Discard {
     pub(crate) messages: usize,
-    /// The reasons to refuse without `--force`.
+    /// The reasons to refuse without `--discardUnexported`.
     pub(crate) objections: Vec<String>,
     pub(crate) warnings: Vec<String>,
 }
@@ -23,15 +22,8 @@ impl Discard {
         groups: &[Group],
         counts_exported: bool,
     ) -> Result<Discard> {
-        let histories = History::all(groups);
-        let has_exports = histories.iter().any(|history| !history.exports().is_empty());
-        let has_rejoined = groups
-            .iter()
-            .flat_map(|group| &group.replicas)
-            .any(|replica| replica.standing() == Standing::Standby);
-
         let mut discard = Discard::default();
-        for history in &histories {
+        for history in &History::all(groups) {
             discard.warn_of_unregistered(history);
             if history.is_exported() && !counts_exported {
                 continue;
@@ -39,14 +31,9 @@ impl Discard {
 
             let scan = Scan::of(session, history, |_| Ok(())).await?;
             discard.messages += scan.messages;
-            if history.is_exported() {
-                continue;
+            if !history.is_exported() {
+                discard.add(history, &scan);
             }
-
-            // Otherwise the operator has skipped the export on purpose. A replica that is down or
-            // has rejoined may have been the only one to record an export.
-            let may_be_missed = has_exports || has_rejoined || !history.absent_members().is_empty();
-            discard.add(history, &scan, may_be_missed);
         }
         Ok(discard)
     }
@@ -59,7 +46,7 @@ impl Discard {
         }
     }
 
-    fn add(&mut self, history: &History<'_>, scan: &Scan, may_be_missed: bool) {
+    fn add(&mut self, history: &History<'_>, scan: &Scan) {
         let unreadable = scan.unreadable().into_iter();
         self.objections.extend(unreadable.map(|line| format!("Unreadable messages in {line}")));
         if scan.messages == 0 {
@@ -68,15 +55,9 @@ impl Discard {
 
         let name = &history.group.name;
         let id = history.longest().node.node_id;
-        let line = format!(
+        self.objections.push(format!(
             "{name}: node {id} has {} lost messages, and no export is known to have them all",
             scan.messages
-        );
-
-        if may_be_missed {
-            self.objections.push(line);
-        } else {
-            self.warnings.push(line);
-        }
+        ));
     }
 }

@@ -52,7 +52,7 @@ impl<'a> History<'a> {
 
     /// The region's other members, which have not responded as superseded replicas. Each has its
     /// Raft address, if that is known.
-    pub(super) fn absent_members(&self) -> BTreeMap<u64, Option<String>> {
+    fn absent_members(&self) -> BTreeMap<u64, Option<String>> {
         let longest = self.longest();
         let own = longest.status.left_behind.iter().flat_map(|left| &left.members);
         let mut members: BTreeMap<u64, Option<String>> =
@@ -91,7 +91,7 @@ impl<'a> History<'a> {
         unheard.map(|(id, _)| *id).collect()
     }
 
-    pub(super) fn exports(&self) -> Vec<&'a Export> {
+    fn exports(&self) -> Vec<&'a Export> {
         let replicas = self.replicas.iter().copied();
         replicas
             .filter_map(|replica| replica.status.left_behind.as_ref()?.export.as_ref())

@@ -7,6 +7,7 @@
 
 mod copy;
 mod group;
+mod hidden_queues;
 mod keys;
 mod lagging;
 mod layout;
@@ -30,8 +31,12 @@ impl AdminFanout {
         caller: &Caller,
         request: AlterSpecRequest,
     ) -> Result<AlterSpecResponse, Error> {
-        let mode =
-            Mode { dry_run: request.dry_run, create_only: request.create_only, ..Mode::default() };
+        let mode = Mode {
+            dry_run: request.dry_run,
+            create_only: request.create_only,
+            hide_unread: request.hide_unread,
+            ..Mode::default()
+        };
         match (request.topic, request.group, request.parts) {
             (Some(topic), None, None) if !request.reassign_to.is_empty() => {
                 self.reassign(caller, topic, &request.reassign_to, mode).await

@@ -1,5 +1,6 @@
 //! Creates or changes a topic on its broker groups.
 
+use futures::FutureExt as _;
 use proto::{
     BrokerName, Topic,
     admin::{
@@ -95,7 +96,9 @@ impl AdminFanout {
         let version = next_version(before.map_or(0, |route| route.version).max(known));
         let mut new = old.clone();
         let mut order_warning = String::new();
+        let mut hidden = Vec::new();
         if changes_route {
+            hidden = self.check_hidden_queues(caller, &topic, &layout, mode).boxed().await?;
             new = routed_with_keys(&layout, &change, moves_to, version)?;
             let route_change = RouteChange { old, new: &new, named: &change, moves_to };
             order_warning = self.order_warning(caller, route_change).await?;
@@ -130,6 +133,9 @@ impl AdminFanout {
             !named.is_empty() && (is_placed || queues::is_internal(&topic))
         });
         self.write_all(caller, &writes, unreachable, mode).await?;
+        if !mode.dry_run {
+            self.reopen_if_unread(caller, &topic, hidden).await?;
+        }
         if let Some(to) = moves_to.filter(|_| !mode.dry_run) {
             // The new queues hold only the consumer groups that their broker group knows to read the topic.
             let node = Caller::this_node(caller.deadline);

@@ -17,6 +17,8 @@ pub(super) struct Mode {
     pub(super) create_only: bool,
     /// Refuses a topic that does not exist.
     pub(super) update_only: bool,
+    /// Allows queue counts that hide unread messages.
+    pub(super) hide_unread: bool,
     /// The request modes of the change replace all that the consumer group has.
     pub(super) replaces_request_modes: bool,
 }

@@ -39,7 +39,7 @@ pub(super) async fn apply_wrong_files(site: Site<'_>) -> Result<()> {
     for (topic, entries) in [(shortened, entry.as_str()), (pruned, "")] {
         fs::write(&file, format!("topics: {{{entries}}}\n"))
             .with_context(|| file.display().to_string())?;
-        let line = format!("apply --keepUnread -f {} --prune {} --yes", file.display(), topic.name);
+        let line = format!("apply -f {} --prune {} --yes", file.display(), topic.name);
         is_accepted(mqadmin, &line, "found unread messages").await?;
     }
 
