@@ -18,10 +18,19 @@ pub(crate) enum Failure {
     #[error("refused: {0}")]
     Rejected(String),
     /// Not applied; retryable.
-    #[error("not applied: {}; try again", .0.replace("; nothing was done", ""))]
+    #[error("not applied: {}{}", .0.replace("; nothing was done", ""), retry_advice(.0))]
     NotDone(String),
     #[error("outcome unknown: {0}; it may or may not have happened, check before trying again")]
     Unknown(String),
+}
+
+/// Marks a broker's refusal for lack of space. RocketMQ's status has only a code and a text, and this
+/// refusal shares its code with those that end by themselves.
+const NO_SPACE: &str = "no space: ";
+
+/// Waiting does not end a refusal for lack of space, whose text has the remedies.
+fn retry_advice(reason: &str) -> &'static str {
+    if reason.contains(NO_SPACE) { "" } else { "; try again" }
 }
 
 impl Failure {

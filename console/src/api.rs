@@ -171,6 +171,7 @@ rpcs! {
     admin.purge_messages(PurgeMessagesRequest) -> PurgeMessagesResponse, LONG_TIMEOUT;
     admin.change(ChangeRequest) -> ChangeResponse, LONG_TIMEOUT;
     admin.reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse, LONG_TIMEOUT;
+    admin.forget_topic(ForgetTopicRequest) -> ForgetTopicResponse, LONG_TIMEOUT;
     admin.skip_retries(SkipRetriesRequest) -> SkipRetriesResponse, LONG_TIMEOUT;
     admin.redrive_dead_letters(RedriveDeadLettersRequest) -> RedriveDeadLettersResponse, LONG_TIMEOUT;
     admin.resolve_transaction(ResolveTransactionRequest) -> ResolveTransactionResponse, LONG_TIMEOUT;

@@ -6,9 +6,10 @@ use minijinja::{Value, context};
 use proto::{
     Topic,
     admin::{
-        AlterSpecRequest, ChangeRequest, PurgeMessagesRequest, RedriveDeadLettersRequest,
-        ResendDeadLettersRequest, ResendMessageRequest, ResetOffsetsRequest,
-        ResolveTransactionRequest, TransferLeaderRequest, change_request::Change,
+        AlterSpecRequest, ChangeRequest, ForgetTopicRequest, PurgeMessagesRequest,
+        RedriveDeadLettersRequest, ResendDeadLettersRequest, ResendMessageRequest,
+        ResetOffsetsRequest, ResolveTransactionRequest, TransferLeaderRequest,
+        change_request::Change,
     },
     users::ChangeUserRequest,
     v2,
@@ -23,6 +24,7 @@ use crate::{
 pub(crate) enum Step {
     Alter(Box<AlterSpecRequest>),
     Delete(Change),
+    ForgetTopic(ForgetTopicRequest),
     Purge(PurgeMessagesRequest),
     ResendMessage(ResendMessageRequest),
     Reset(ResetOffsetsRequest),
@@ -137,6 +139,10 @@ impl Step {
             Self::Delete(change) => {
                 let absent = api.call(ChangeRequest { change: Some(change) }).await?.absent;
                 if absent { "It does not exist." } else { "Deleted." }.into()
+            }
+            Self::ForgetTopic(request) => {
+                let unread: u64 = api.call(request).await?.unread.values().sum();
+                text("Unread messages given up: {0}.", &[&unread]).to_string()
             }
             Self::Purge(request) => {
                 let purged = api.call(request).await?;

@@ -42,14 +42,29 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} % of the disk is in use; messages are evicted when a majority is above 85 %"
+          summary: "{{ $labels.instance }}: {{ $value }} % of the disk is in use; when a majority is above 85 %, consumed messages are deleted early, and then sends are refused"
       - alert: DiskFull
         expr: raftmq_disk_used_percent > 85
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: the disk is nearly full. This replica will fall behind; if a majority is as full, messages are evicted and then sends refused"
+          summary: "{{ $labels.instance }}: the disk is nearly full. This replica will fall behind; if a majority is as full, consumed messages are deleted early, and then sends are refused"
+      - alert: MessagesHeld
+        expr: sum by (cluster, consumer_group, topic) (raftmq_held_bytes)
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.consumer_group }} keeps messages of {{ $labels.topic }} past their retention time:
+            about {{ $value | humanize1024 }}B are unread. Last activity:
+            {{ with printf "max(raftmq_held_last_active_timestamp_seconds{cluster=%q,consumer_group=%q,topic=%q})" $labels.cluster $labels.consumer_group $labels.topic | query }}{{ . | first | value | humanizeTimestamp }}{{ else }}unknown{{ end }}.
+            Let it consume them, or give them up: mqadmin topicStatus -t {{ $labels.topic }} has the commands
+      - alert: NoSpaceForSends
+        expr: max by (cluster, node_id, topic) (raftmq_topic_sends_refused) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node_id }} refuses sends to {{ $labels.topic }} for lack of space: mqadmin topicStatus -t {{ $labels.topic }} has the cause and the remedies"
       - alert: UnreadMessagesEvicted
-        # A series appears with its first eviction, which increase() does not see.
+        # Only expire_unread allows this. A series appears with its first loss, which increase() does not see.
         expr: >
           sum by (consumer_group, topic, cause) (
             (raftmq_evicted_unread_messages_total unless raftmq_evicted_unread_messages_total offset 10m)
@@ -57,7 +72,7 @@ groups:
           ) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.consumer_group }} lost unread messages of {{ $labels.topic }} to a {{ $labels.cause }} limit"
+          summary: "{{ $labels.consumer_group }} lost unread messages of {{ $labels.topic }} to a {{ $labels.cause }} limit, because expire_unread is set"
       - alert: ConsumerLate
         expr: max by (consumer_group, topic) (rocketmq_consumer_lag_latency) > 300000
         for: 5m

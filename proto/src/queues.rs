@@ -5,7 +5,10 @@ use std::{fmt, time::Duration};
 
 use crate::{
     Topic,
-    admin::{Pending, QueueConfig, TopicMove, TopicOptions, pending::Kind, topic_move::Stage},
+    admin::{
+        Pending, QueueConfig, RetentionHold, TopicMove, TopicOptions, pending::Kind,
+        topic_move::Stage,
+    },
     remoting::retrying_group,
     v2::Permission,
 };
@@ -53,6 +56,28 @@ pub fn is_internal(topic: &Topic) -> bool {
     topic.is_dead_letters() || retrying_group(topic).is_some()
 }
 
+impl RetentionHold {
+    /// Whether `mqadmin forgetTopic` is the way to give the messages up. A consumer group that is
+    /// running, or that owns the topic, skips or discards them instead.
+    #[must_use]
+    pub fn can_be_forgotten(&self) -> bool {
+        !self.has_members && crate::name::owning_group(&self.topic) != Some(self.group.as_str())
+    }
+
+    /// The arguments of `mqadmin` that give the messages up.
+    #[must_use]
+    pub fn command_to_give_up(&self) -> String {
+        let Self { group, topic, .. } = self;
+        if self.is_dead_letters {
+            format!("discardDeadLetters -g {group}")
+        } else if self.can_be_forgotten() {
+            format!("forgetTopic -g {group} -t {topic}")
+        } else {
+            format!("skipAccumulatedMessage -g {group} -t {topic}")
+        }
+    }
+}
+
 impl TopicOptions {
     /// These options with those that are present in `changes`. Defaults are left out, so that equal
     /// options have one encoding.
@@ -71,6 +96,7 @@ impl TopicOptions {
             migration: pick(changes.migration, self.migration),
             local_time_ms: pick(changes.local_time_ms, self.local_time_ms),
             trace: pick(changes.trace, self.trace),
+            expire_unread: pick(changes.expire_unread, self.expire_unread),
         }
     }
 }

@@ -10,8 +10,8 @@ use super::{
     brokers::{broker_config, cluster, log_level, quotas, retire_broker, stats},
     command_line::completion,
     consumers::{
-        clone_offsets, connections, consumer_group, consumer_status, dead_letters, handovers,
-        in_flight, offsets, progress, rollouts,
+        clone_offsets, connections, consumer_group, consumer_status, dead_letters, forget_topic,
+        handovers, in_flight, offsets, progress, rollouts,
     },
     local_cluster,
     messages::{
@@ -251,6 +251,8 @@ pub(crate) enum Command {
     PurgeMessages(purge::Purge),
     /// Deletes the dead letters of a consumer group.
     DiscardDeadLetters(purge::Discard),
+    /// Makes a consumer group forget a topic that it no longer reads, and give up its unread messages.
+    ForgetTopic(forget_topic::Forget),
     /// Moves all writable queues of a topic to another broker, under load and in order.
     ReassignTopic(reassign::Reassign),
     /// Gives all topics, or some, queues on one more broker. Leaves out those with a known order.

@@ -147,6 +147,7 @@ impl Command {
             Self::ExtendTopics(command) => Box::pin(command.run(session)).await,
             Self::HandoverStatus(command) => Box::pin(command.run(session)).await,
             Self::ReleaseHandover(command) => Box::pin(command.run(session)).await,
+            Self::ForgetTopic(command) => Box::pin(command.run(session)).await,
             Self::ReleaseRollout(command) => Box::pin(command.run(session)).await,
             Self::StandbyStatus(command) => Box::pin(command.run(session)).await,
             Self::PromoteStandby(command) => Box::pin(command.run(session)).await,

@@ -11,6 +11,7 @@ use proto::{
     spec::DEFAULT_ATTEMPTS,
 };
 
+use super::unread;
 use crate::{
     api::Problem,
     http::{Params, RequestContext, link},
@@ -58,11 +59,13 @@ pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
     let enabled = !form.has("disabled");
     let fifo = form.has("fifo");
     let max_attempts = form.required::<std::num::NonZeroU32>("max_attempts")?.get();
+    let expire_unread = unread::chosen(form)?;
     let mut change = GroupSpec {
         group: name.clone(),
         enabled: (enabled == before.disabled).then_some(enabled),
         fifo: Some(fifo),
         max_attempts: Some(max_attempts),
+        expire_unread,
         ..Default::default()
     };
     if form.has("backoff") {
@@ -78,12 +81,13 @@ pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
         create_only: !form.has("edit"),
         ..Default::default()
     };
-    Ok(Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
+    let plan = Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
         .leading_to(page)
         .detail("Delivery order", if fifo { "FIFO" } else { tr("concurrent") })
         .detail("Maximum attempts", max_attempts)
         .detail("Retry backoff", backoff)
-        .detail("Delivery", if enabled { tr("enabled") } else { tr("disabled") }))
+        .detail("Delivery", if enabled { tr("enabled") } else { tr("disabled") });
+    Ok(unread::describe(plan, expire_unread))
 }
 
 pub(super) fn delete(form: &Params) -> Result<Plan, Problem> {
@@ -95,5 +99,5 @@ pub(super) fn delete(form: &Params) -> Result<Plan, Problem> {
         Step::Delete(Change::DeleteGroup(name)),
     )
     .leading_to("/groups".to_owned())
-    .warning("Its offsets are deleted. Consumers that go on start at the oldest retained message. Its retries and dead letters stay."))
+    .warning("Its offsets are deleted, so its unread messages can expire. Consumers that go on start at the oldest retained message. Its retries and dead letters stay, the dead letters until they are discarded."))
 }

@@ -8,6 +8,7 @@ mod leadership;
 mod messages;
 mod offsets;
 mod topics;
+mod unread;
 mod users;
 
 use axum::{extract::Path, http::StatusCode, response::Response};
@@ -64,6 +65,7 @@ pub(crate) async fn preview(Path(action): Path<String>, mut ctx: RequestContext)
         "delete-topic" => topics::delete(&ctx).await,
         "group" => groups::put(&mut ctx).await,
         "delete-group" => groups::delete(params),
+        "forget-topic" => unread::forget_topic(&ctx).await,
         "reset" => offsets::reset(&ctx).await,
         "send" => messages::send(&ctx),
         "redrive" => messages::redrive(params),

@@ -4,13 +4,15 @@ use proto::{
     Topic,
     admin::{
         AlterSpecRequest, ClusterStatusRequest, DescribeTopicRequest, PreviewRetentionRequest,
-        PurgeMessagesRequest, TopicHost, TopicInfo, TopicSpec, change_request::Change,
+        PurgeMessagesRequest, TopicHost, TopicInfo, TopicOptions, TopicSpec,
+        change_request::Change,
     },
     clock::{millis, wall_now},
     units::format_size,
     v2::{MessageType, Permission},
 };
 
+use super::unread;
 use crate::{
     api::{Api, Problem},
     http::{RequestContext, link},
@@ -102,6 +104,13 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
         change.hosts.push(host);
     }
 
+    let expire_unread = unread::chosen(form)?;
+    if expire_unread.is_some() {
+        // Without a name it applies to all broker groups of the topic, whatever the form lists.
+        let options = Some(TopicOptions { expire_unread, ..Default::default() });
+        change.hosts.push(TopicHost { options, ..Default::default() });
+    }
+
     let page = link("/topic", &[("name", &name)]);
     let (title, back) = if create_only {
         ("Create topic {0}", "/topics".to_owned())
@@ -129,6 +138,7 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     } else {
         plan.warning("This change can reorder messages.").detail("Order", order_warning)
     };
+    let plan = unread::describe(plan, expire_unread);
     if create_only || !sets_retention {
         return Ok(plan);
     }
@@ -160,7 +170,7 @@ async fn warn_of_expiry(api: &Api, plan: Plan, request: PreviewRetentionRequest)
     match preview.unread.values().sum::<u64>() {
         0 => plan,
         unread => plan
-            .warning("This change deletes unread messages. Setting it back within the grace period loses nothing.")
+            .warning("This change deletes unread messages that no consumer group waits for. Setting it back within the grace period loses nothing.")
             .detail("Unread messages that expire", format!("{about}{}", format::number(unread)))
             .detail("Grace period", format::duration(preview.grace_ms)),
     }

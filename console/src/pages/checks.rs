@@ -246,13 +246,13 @@ fn disks(replicas: &[Named<'_>]) -> Check {
         ),
         (
             "high",
-            Level::Critical,
-            "**Disks above `log.disk_high`:** {0}. With a majority above it, the oldest messages are evicted.",
+            Level::Warning,
+            "**Disks above `log.disk_high`:** {0}. With a majority above it, consumed messages are deleted early, and then sends are refused.",
         ),
         (
             "filling",
             Level::Warning,
-            "**Disks near `log.disk_high`:** {0}. Add space, or shorten the retention.",
+            "**Disks near `log.disk_high`:** {0}. Add space, shorten the retention, or clear the backlogs of consumer groups.",
         ),
     ] {
         let affected = replicas

@@ -10,8 +10,8 @@ use proto::{
     acl::Actions,
     admin::{
         BrowseMessagesRequest, Connection, GroupConfig, GroupProgressRequest, GroupStats,
-        LimitedKind, ListConnectionsRequest, ListGroupsRequest, ListInFlightRequest, QueueProgress,
-        TrafficSample,
+        LimitedKind, ListConnectionsRequest, ListGroupsRequest, ListInFlightRequest,
+        ListSpecsRequest, QueueProgress, TrafficSample,
     },
     clock::wall_now,
     users::Permission,
@@ -20,7 +20,7 @@ use proto::{
 use super::{
     HALF_WIDTH, clients,
     handovers::{GroupQueue, Handovers},
-    leftovers, message, obstacles,
+    holds, leftovers, message, obstacles,
     quotas::Quotas,
     stats::{self, DEAD_LETTER_PREFIX, GroupTotals},
     stuck::{self, lag},
@@ -90,7 +90,7 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
     let mut request = stats::of_groups();
     request.group = name.clone();
     request.with_history = true;
-    let (measured, listed, progress, in_flight, mut connected, handovers, quotas) = join!(
+    let (measured, listed, progress, in_flight, mut connected, handovers, quotas, expires_unread) = join!(
         api.stats(request),
         api.read(ListGroupsRequest {}),
         api.read(GroupProgressRequest { group: name.clone(), topic: String::new() }),
@@ -103,14 +103,16 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         api.read(ListConnectionsRequest {}),
         Handovers::of_group(api, &name),
         Quotas::read(api),
+        expires_unread(api, &name),
     );
     connected.connections.retain(|client| clients::is_member(client, &name));
     let client_row = |client: &Connection| clients::row(client, &quotas);
     let quota = quotas.summary(LimitedKind::Group, &name);
     let obstacles = obstacles::summarize(&measured.groups);
+    let holds = holds::of_group(&measured.groups);
     let Some(config) = listed.groups.iter().find(|config| config.group == name) else {
         let clients = ctx.table("clients", connected.connections, client_row);
-        return ctx.render("group.html", context! { name, clients, quota, obstacles });
+        return ctx.render("group.html", context! { name, clients, quota, obstacles, holds });
     };
     let mut in_flight = ctx.or_report(in_flight);
     in_flight.messages.retain(|message| !message.waits);
@@ -140,6 +142,9 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         obstacles,
         handovers => handovers.to_value(),
         quota,
+        expires_unread,
+        expired_unread => holds::expired_unread(&measured.groups),
+        holds,
         rollouts => rollouts(&measured.groups),
         conflicts => clients::conflicts(&connected.conflicts, &name).collect::<Value>(),
         traffic => chart(HALF_WIDTH, &measured.history, &[PRODUCED, DELIVERED]),
@@ -150,6 +155,13 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         clients => ctx.table("clients", members, client_row),
     };
     ctx.render("group.html", page)
+}
+
+/// False if it is unknown.
+async fn expires_unread(api: &Api, group: &str) -> bool {
+    let request = ListSpecsRequest { group: group.to_owned(), ..Default::default() };
+    let (listed, _) = api.read_optional(&Permission::group(group, Actions::GET), request).await;
+    listed.groups.iter().any(|spec| spec.group == group && spec.expire_unread())
 }
 
 /// The messages that wait for the end of a rollout, by topic.

@@ -8,6 +8,7 @@ mod differences;
 pub(crate) mod download;
 pub(crate) mod groups;
 mod handovers;
+mod holds;
 mod leftovers;
 pub(crate) mod lite_topics;
 pub(crate) mod message;

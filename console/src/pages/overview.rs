@@ -10,7 +10,7 @@ use proto::admin::{ClusterStatusRequest, DescribeReplicasRequest, ListConnection
 use super::{
     FULL_WIDTH, checks,
     cluster::Group,
-    differences, standby,
+    differences, holds, standby,
     stats::{self, GroupTotals},
     unreached,
 };
@@ -50,6 +50,7 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     let mut consumers: Vec<_> = stats::by_group(&listed.groups).into_values().collect();
     let mut checks = vec![checks::broker_groups(&groups)];
     checks.extend(checks::consumers(&consumers, connected.conflicts.len(), failure.as_ref()));
+    checks.push(holds::check(&listed, failure.is_none()));
     if api.may_read_cluster() {
         checks.extend(checks::nodes(&groups, api.certificate_expiry()));
         checks.extend(checks::tiered_storage(&groups));

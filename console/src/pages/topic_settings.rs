@@ -1,5 +1,5 @@
-//! A topic's tracing, and its deduplication, which explains why an acknowledged send may have left no
-//! message.
+//! A topic's tracing, its `expire_unread`, and its deduplication, which explains why an acknowledged
+//! send may have left no message.
 
 use minijinja::{Value, context};
 use proto::{
@@ -18,25 +18,34 @@ use crate::api::{Api, Coverage};
 pub(super) struct TopicSettings {
     pub(super) deduplication: Option<Value>,
     pub(super) is_traced: Option<bool>,
+    pub(super) expires_unread: bool,
 }
 
 pub(super) async fn read(api: &Api, topic: &str) -> TopicSettings {
-    if topic.parse::<Topic>().ok().is_none_or(|topic| is_internal(&topic)) {
-        return TopicSettings::default();
-    }
+    let Ok(name) = topic.parse::<Topic>() else { return TopicSettings::default() };
 
     let request = ListSpecsRequest { topic: topic.to_owned(), ..Default::default() };
     let actions = Actions::GET.or(Actions::CREATE).or(Actions::UPDATE);
     let permission = Permission::topic(topic, actions);
     let (listed, coverage) = api.read_optional(&permission, request).await;
 
-    // The settings are equal in all broker groups of the topic, so one response is enough.
-    let Some(spec) = listed.topics.iter().find(|spec| spec.topic == topic) else {
+    let spec = listed.topics.iter().find(|spec| spec.topic == topic);
+    let expires_unread = spec.is_some_and(TopicSpec::expires_unread);
+    if is_internal(&name) {
+        return TopicSettings { expires_unread, ..TopicSettings::default() };
+    }
+
+    // The other settings are equal in all broker groups of the topic, so one response is enough.
+    let Some(spec) = spec else {
         let unknown = (coverage != Coverage::Complete).then(|| context! { is_unknown => true });
-        return TopicSettings { deduplication: unknown, is_traced: None };
+        return TopicSettings { deduplication: unknown, is_traced: None, expires_unread };
     };
 
-    TopicSettings { deduplication: deduplication(spec), is_traced: Some(trace::is_traced(spec)) }
+    TopicSettings {
+        deduplication: deduplication(spec),
+        is_traced: Some(trace::is_traced(spec)),
+        expires_unread,
+    }
 }
 
 fn deduplication(spec: &TopicSpec) -> Option<Value> {

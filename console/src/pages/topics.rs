@@ -14,7 +14,8 @@ use proto::{
 };
 
 use super::{
-    FULL_WIDTH, clients, handovers::Handovers, leftovers, quotas::Quotas, stats, topic_settings,
+    FULL_WIDTH, clients, handovers::Handovers, holds, leftovers, quotas::Quotas, stats,
+    topic_settings,
 };
 use crate::{
     http::RequestContext,
@@ -102,6 +103,9 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
         topic => row(topic, stats::by_topic(&measured.topics).get(&*name)),
         deduplication => settings.deduplication,
         is_traced => settings.is_traced,
+        expires_unread => settings.expires_unread,
+        holds => holds::of_topic(&measured.topics),
+        refusals => holds::refusals(&measured.topics),
         handovers => handovers.to_value(),
         quota => quotas.summary(LimitedKind::Topic, &name),
         traffic => chart(FULL_WIDTH, &measured.history, &[PRODUCED]),

@@ -54,7 +54,7 @@ pub fn topic_settings(spec: &TopicSpec) -> Settings {
     settings
 }
 
-fn host_settings(host: &TopicHost) -> [(&'static str, Option<String>); 12] {
+fn host_settings(host: &TopicHost) -> [(&'static str, Option<String>); 13] {
     let options = host.options.clone().unwrap_or_default();
     let flag = |value: Option<bool>| value.map(|value| value.to_string());
     [
@@ -63,6 +63,7 @@ fn host_settings(host: &TopicHost) -> [(&'static str, Option<String>); 12] {
         ("permission", Some(permission_word(host.permission()).to_owned())),
         ("local_time", options.local_time_ms.map(format_duration)),
         ("trace", flag(options.trace)),
+        ("expire_unread", flag(options.expire_unread)),
         ("order", flag(options.order)),
         ("order_conf", options.order_conf),
         ("sys_flag", options.sys_flag.map(|flag| flag.to_string())),
@@ -86,6 +87,7 @@ pub fn group_settings(spec: &GroupSpec) -> Settings {
         ("broadcast", (!spec.broadcast_disabled()).to_string()),
         ("retry_queue", (!spec.retries_disabled()).to_string()),
         ("notify_members", (!spec.notify_disabled()).to_string()),
+        ("expire_unread", spec.expire_unread().to_string()),
         ("informational", spec.informational().to_owned()),
     ];
     let given = plain.into_iter().filter(|(_, value)| !value.is_empty());

@@ -131,6 +131,7 @@ impl StoredGroup {
             broadcast_disabled: Some(options.broadcast_disabled),
             retries_disabled: Some(options.retries_disabled),
             notify_disabled: Some(options.notify_disabled),
+            expire_unread: Some(options.expire_unread),
             informational: Some(options.informational.clone()),
             request_modes: request_modes(options),
             attributes: attributes.values.clone(),
@@ -196,6 +197,7 @@ impl StoredGroup {
             (&mut options.broadcast_disabled, change.broadcast_disabled),
             (&mut options.retries_disabled, change.retries_disabled),
             (&mut options.notify_disabled, change.notify_disabled),
+            (&mut options.expire_unread, change.expire_unread),
         ] {
             if let Some(given) = given {
                 *stored = given;

@@ -120,7 +120,9 @@ impl StoredTopic {
         let options = self.queues.get(source).and_then(|queues| queues.options.as_ref());
         let local_time_ms = Some(options.map_or(0, TopicOptions::local_time_ms));
         let trace = options.and_then(|options| options.trace);
-        let options = Some(TopicOptions { local_time_ms, trace, ..TopicOptions::default() });
+        let expire_unread = Some(options.is_some_and(TopicOptions::expire_unread));
+        let options =
+            Some(TopicOptions { local_time_ms, trace, expire_unread, ..TopicOptions::default() });
         Some(UpdateTopicRequest { options, ..self.update(&own)? })
     }
 

@@ -99,6 +99,14 @@ impl StoredTopic {
     }
 }
 
+impl TopicSpec {
+    /// Whether any of its hosts has `expire_unread`.
+    pub fn expires_unread(&self) -> bool {
+        let mut options = self.hosts.iter().filter_map(|host| host.options.as_ref());
+        options.any(TopicOptions::expire_unread)
+    }
+}
+
 /// The change that makes any options equal to these.
 pub fn explicit(options: TopicOptions) -> TopicOptions {
     TopicOptions {
@@ -108,6 +116,7 @@ pub fn explicit(options: TopicOptions) -> TopicOptions {
         write_wiped: Some(options.write_wiped()),
         local_time_ms: Some(options.local_time_ms()),
         trace: Some(options.trace()),
+        expire_unread: Some(options.expire_unread()),
         order_conf: Some(options.order_conf.unwrap_or_default()),
         static_queues: Some(options.static_queues.unwrap_or_default()),
         migration: Some(options.migration.unwrap_or_default()),

@@ -10,7 +10,7 @@ use tests::network::on_loopback_only;
 use tests::producer::normal_message;
 use tests::rpc::{DEADLINE, Rpc, duration, resource};
 use tests::security::Secured;
-use tests::{Cluster, browser};
+use tests::{Cluster, browser, eventually};
 
 use crate::{console_url, run};
 
@@ -35,7 +35,7 @@ fn run_on_busy_cluster(test_name: &str, script: &str) {
     let modules = browser::installed().join("node_modules");
 
     on_loopback_only(test_name, async {
-        let plan = Cluster::of(3).set("transaction.timeout", "1h");
+        let plan = Cluster::of(3).set("transaction.timeout", "1h").set("log.retention_grace", "0s");
         let secured = Secured::start(plan, &["console=127.0.0.1:0"]).await;
         create_resources(&secured).await;
 
@@ -44,6 +44,11 @@ fn run_on_busy_cluster(test_name: &str, script: &str) {
         let rpc = nameserver.rpc().signing(Some(secured.admin.clone()));
         send_orders(&rpc).await;
         consume_orders(&rpc).await;
+        eventually("the hold is found", CATCH_UP, async || {
+            let status = secured.admin("topicStatus -t archive").await;
+            if status.contains("forgetTopic") { Ok(()) } else { Err(status) }
+        })
+        .await;
 
         let variables = [
             format!("CONSOLE={}", console_url(|| nameserver.process().log()).await),
@@ -62,6 +67,12 @@ async fn create_resources(secured: &Secured) {
         "updateSubGroup -g billing",
         "updateSubGroup -g gateway --attributes +lite.bind.topic=chat",
         "sendMessage -t chat -p hello --liteTopic ann",
+        // `retired` keeps a message past its retention time.
+        "updateTopic -t archive -w 1",
+        "updateSubGroup -g retired",
+        "resetOffsetByTime -g retired -t archive -s 0 --yes",
+        "sendMessage -t archive -p hello",
+        "updateTopic -t archive --retentionMs 1",
     ] {
         secured.admin(command).await;
     }

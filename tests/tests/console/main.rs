@@ -5,6 +5,7 @@
 
 mod classic_clients;
 mod crawl;
+mod holds;
 mod notices;
 
 use std::net::TcpListener;

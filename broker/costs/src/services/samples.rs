@@ -171,6 +171,8 @@ fn message_changes(broker: &Broker, name: &str, plain: &str) -> Vec<Call> {
         SkipRetriesRequest { topic: name, group: name },
         PurgeMessagesRequest { topic: plain, before_ms: wall_now().0, dry_run: true },
         PurgeMessagesRequest { topic: plain, before_ms: wall_now().0 },
+        ForgetTopicRequest { topic: plain, group: plain, dry_run: true },
+        ForgetTopicRequest { topic: plain, group: plain },
     ]
 }
 

@@ -56,7 +56,7 @@ pub struct BrokerGroupStats {
     pub consumers: BTreeMap<(ConsumerGroup, &'static str, ClientLibrary), u64>,
 }
 
-/// The metrics of PRIORITY and LITE topics, of classic clients, and of cuts.
+/// The metrics of PRIORITY and LITE topics, of classic clients, of retention, and of cuts.
 #[derive(Debug, Default)]
 pub struct TypeStats {
     /// Messages that are not consumed, by priority.
@@ -67,6 +67,13 @@ pub struct TypeStats {
     pub(crate) blocked_rollouts: BTreeMap<(ConsumerGroup, Topic), u64>,
     /// The seconds for which the messages that a hand-over waits for have not become fewer.
     pub(crate) blocked_handovers: BTreeMap<(ConsumerGroup, Topic), u64>,
+    /// The bytes that a consumer group has not consumed of a topic that it keeps past its time.
+    pub(crate) held_bytes: BTreeMap<(ConsumerGroup, Topic), u64>,
+    /// The last activity of those consumer groups, in Unix time, where it is known.
+    pub(crate) holders_last_active: BTreeMap<(ConsumerGroup, Topic), u64>,
+    pub(crate) stored_bytes: BTreeMap<Topic, u64>,
+    /// 1 for each topic whose sends are refused for lack of space.
+    pub(crate) refused_topics: BTreeMap<Topic, u64>,
     /// By parent topic.
     pub(crate) lite_topics: BTreeMap<Topic, u64>,
     pub(crate) classic: ClassicCounts,
@@ -96,6 +103,19 @@ impl TypeStats {
         let help = "Time for which a hand-over has been holding messages without any progress";
         let rows = self.blocked_handovers.iter().map(row);
         gauge(&mut registry, "handover_blocked_seconds", help, rows);
+
+        let help = "Unconsumed bytes of a consumer group that keeps messages past their retention";
+        gauge(&mut registry, "held_bytes", help, self.held_bytes.iter().map(row));
+
+        let help = "Last activity of a consumer group that keeps messages past their retention";
+        let rows = self.holders_last_active.iter().map(row);
+        gauge(&mut registry, "held_last_active_timestamp_seconds", help, rows);
+
+        let help = "Bytes of one copy of a topic's messages, offloaded ones included";
+        gauge(&mut registry, "topic_stored_bytes", help, by_topic(&self.stored_bytes));
+
+        let help = "1 while a topic's sends are refused for lack of space";
+        gauge(&mut registry, "topic_sends_refused", help, by_topic(&self.refused_topics));
         registry
     }
 }

@@ -6,6 +6,7 @@
 //! here. The same poll brings [`quotas`], which have rules of their own. Deletions are never copied.
 
 mod quotas;
+mod restored;
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -16,11 +17,11 @@ use futures::{StreamExt as _, stream};
 use gateway_core::{AdminFanout, Directory, RemoteDirectory};
 use proto::ErrorChain;
 use proto::admin::{ListSpecsRequest, SpecParts};
-use proto::lite::TopicAttributes;
-use proto::spec::{Catalog, StoredGroup, StoredTopic};
+use proto::spec::{Catalog, StoredGroup};
 use proto::{BrokerName, Topic, queues};
 use tracing::{debug, warn};
 
+use self::restored::Restore;
 use crate::api::admin::specs;
 use crate::operations::{Broker, retention_time};
 
@@ -46,11 +47,14 @@ struct Task {
     admin: AdminFanout,
     /// The topics whose shorter retention was reported.
     reported: HashSet<Topic>,
+    /// The consumer groups whose `expire_unread` was reported.
+    reported_groups: HashSet<String>,
 }
 
 /// Runs until dropped, and works while this node leads.
 pub(crate) async fn run(broker: Arc<Broker>, directory: Arc<RemoteDirectory>, admin: AdminFanout) {
-    let mut task = Task { broker, admin, reported: HashSet::new() };
+    let mut task =
+        Task { broker, admin, reported: HashSet::new(), reported_groups: HashSet::new() };
     let mut peers = BTreeMap::<BrokerName, Peer>::new();
     loop {
         tokio::time::sleep(INTERVAL).await;
@@ -139,6 +143,11 @@ impl Task {
         own: &Catalog,
     ) -> Vec<SpecParts> {
         let broker = Arc::clone(&self.broker);
+        let history =
+            broker.view().read(|state| state.queues.history().map(|history| history.began));
+        let restore = history.map(|began| Restore { began_ms: began.map(|time| time.0) });
+        let settings = broker.replica.tunables().retention;
+
         let mut all = Vec::new();
         for (name, newer) in &theirs.topics {
             let Some(topic) = name.parse().ok().filter(|topic| !queues::is_internal(topic)) else {
@@ -146,48 +155,29 @@ impl Task {
             };
             let known = own.topics.get(name);
             let mut parts = newer.parts_for(broker.name().as_str(), known, peer.as_str());
-            if let Some(known) = known {
-                self.keep_restored_messages(&topic, known, &mut parts);
+            let time = |ms| retention_time(&settings, &topic, ms).unwrap_or(u64::MAX);
+            if let Some((restore, known)) = restore.zip(known)
+                && restore.spare_topic(known, time, &mut parts)
+                && self.reported.insert(topic.clone())
+            {
+                warn!(%topic, "other broker groups have a shorter retention, or expire unread messages; set the right one with mqadmin updateTopic");
             }
             all.push(parts);
         }
         for (name, newer) in &theirs.groups {
-            all.push(match own.groups.get(name) {
-                Some(known) => newer.parts_newer_than(known),
-                None => newer.parts_newer_than(&StoredGroup::new(name)),
-            });
+            let Some(known) = own.groups.get(name) else {
+                all.push(newer.parts_newer_than(&StoredGroup::new(name)));
+                continue;
+            };
+            let mut parts = newer.parts_newer_than(known);
+            if restore.is_some_and(|restore| restore.spare_group(known, &mut parts))
+                && self.reported_groups.insert(name.clone())
+            {
+                warn!(group = %name, "other broker groups expire this consumer group's unread messages; set the right value with mqadmin updateSubGroup --expireUnread");
+            }
+            all.push(parts);
         }
         all.retain(|parts| !parts.is_empty());
         all
-    }
-
-    /// Leaves out a shorter retention or lite expiration that was set before this broker group was
-    /// restored. It may be the mistake that the restore undoes.
-    fn keep_restored_messages(&mut self, topic: &Topic, own: &StoredTopic, parts: &mut SpecParts) {
-        let history =
-            self.broker.view().read(|state| state.queues.history().map(|history| history.began));
-        let Some(began) = history else { return };
-        let is_older = |version: u64| began.is_none_or(|began| version < began.0);
-        let settings = self.broker.replica.tunables().retention;
-        let time = |ms| retention_time(&settings, topic, ms).unwrap_or(u64::MAX);
-        let limit = |value: u64| if value == 0 { u64::MAX } else { value };
-        let expiration =
-            |values| limit(TopicAttributes::parse(values).unwrap_or_default().expiration_s.into());
-
-        let kept = own.retention();
-        let retention = parts.retention.take_if(|new| {
-            is_older(new.version)
-                && (time(new.ms) < time(kept.ms) || limit(new.bytes) < limit(kept.bytes))
-        });
-        let kept =
-            own.attributes.as_ref().map_or(u64::MAX, |attributes| expiration(&attributes.values));
-        let is_shorter = parts
-            .attributes
-            .as_ref()
-            .is_some_and(|attributes| expiration(&attributes.values) < kept);
-        let attributes = parts.attributes.take_if(|new| is_shorter && is_older(new.version));
-        if (retention.is_some() || attributes.is_some()) && self.reported.insert(topic.clone()) {
-            warn!(%topic, "other broker groups have a shorter retention; set the right one with mqadmin updateTopic");
-        }
     }
 }

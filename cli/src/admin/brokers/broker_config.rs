@@ -11,7 +11,10 @@ use super::node_config::config;
 use crate::{
     admin::{
         session::{Session, change, nodes::BrokerSelector},
-        topics::retention::{self, Preview},
+        topics::{
+            retention::{self, Preview},
+            unread,
+        },
         ui::confirmation::Confirmation,
     },
     failure::Failure,
@@ -167,6 +170,10 @@ impl Update {
         let report = Report::new(json).line(format!("{summary}, on {}", brokers.join(", ")));
         let sets_name_servers = changes_name_servers && self.value.is_some();
         let advice = sets_name_servers.then(|| NAME_SERVERS_ADVICE.to_owned());
-        Ok(limit.into_iter().chain(advice).fold(report, Report::line))
+        let mut of_unread = unread::describe_setting(&self.key, self.value.as_deref());
+        of_unread.extend(limit.is_some().then_some(unread::STAY_BY_DEFAULT));
+
+        let lines = limit.into_iter().chain(of_unread.into_iter().map(str::to_owned));
+        Ok(lines.chain(advice).fold(report, Report::line))
     }
 }

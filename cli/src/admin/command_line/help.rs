@@ -13,7 +13,7 @@ const GROUPS: [(&str, &str); 10] = [
     ),
     (
         "Consumer groups",
-        "updateSubGroup deleteSubGroup getConsumerConfig consumerProgress resetOffsetByTime skipAccumulatedMessage cloneGroupOffset dlqRedrive discardDeadLetters popInflight handoverStatus releaseHandover releaseRollout",
+        "updateSubGroup deleteSubGroup getConsumerConfig consumerProgress resetOffsetByTime skipAccumulatedMessage cloneGroupOffset forgetTopic dlqRedrive discardDeadLetters popInflight handoverStatus releaseHandover releaseRollout",
     ),
     (
         "Status and clients",

@@ -119,6 +119,7 @@ pub(crate) const PAGES: &[Page] = &[
     mutating("resendMessage", "resendMessage -g billing -t orders -b broker-a -q 0 -o 0"),
     mutating("purgeMessages", "purgeMessages -t orders -e 2026-01-02T10:00:00Z --yes"),
     mutating("discardDeadLetters", "discardDeadLetters -g billing --yes"),
+    mutating("forgetTopic", "forgetTopic -g billing -t orders --dryRun"),
     mutating("reassignTopic", "reassignTopic -t orders -b broker-b --yes"),
     mutating("extendTopics", "extendTopics -b broker-b --exclude ledger --dryRun"),
     read_only("handoverStatus", "handoverStatus -t orders"),

@@ -17,7 +17,8 @@ use crate::{
 
 pub(crate) const CLUSTER: &str = "clusterName";
 /// Commands that span clusters and have no flag for one in RocketMQ.
-const SCOPED: [&str; 14] = [
+const SCOPED: [&str; 15] = [
+    "forgetTopic",
     "handoverStatus",
     "releaseHandover",
     "releaseRollout",

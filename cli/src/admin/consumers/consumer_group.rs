@@ -20,7 +20,7 @@ use crate::{
     admin::{
         metadata::deletion::Deletion,
         session::{Session, change, resolve, specs},
-        topics::lite,
+        topics::{lite, unread},
         ui::confirmation::Confirmation,
     },
     failure::Failure,
@@ -65,6 +65,10 @@ pub(crate) struct Update {
     /// Whether classic push consumers may broadcast [default for a new group: true].
     #[arg(short = 'd', long = "consumeBroadcastEnable", action = ArgAction::Set)]
     broadcast: Option<bool>,
+    /// true: retention times, size limits and a full disk also delete the messages that this
+    /// consumer group has not consumed. false: those stay [default for a new group: false].
+    #[arg(long = "expireUnread", alias = "expire-unread", action = ArgAction::Set)]
+    expire_unread: Option<bool>,
 }
 
 impl Update {
@@ -80,6 +84,7 @@ impl Update {
             "group": spec.group,
             "fifo": spec.fifo(),
             "enabled": spec.enabled(),
+            "expire_unread": spec.expire_unread(),
             "max_attempts": spec.max_attempts(),
             "backoff_ms": backoff.steps_ms,
             "exponential_backoff": backoff.exponential.map(|e| json!({
@@ -95,7 +100,10 @@ impl Update {
         let attempts = spec.max_attempts();
         let text =
             format!("consumer group {} {done}: consumes {order}, {attempts} attempts", spec.group);
-        Ok(Report::new(json).line(text))
+
+        let of_unread = self.expire_unread.map(unread::describe_group);
+        let grace = (self.expire_unread == Some(true)).then_some(unread::AFTER_GRACE);
+        Ok(of_unread.into_iter().chain(grace).fold(Report::new(json).line(text), Report::line))
     }
 
     /// The cluster that `-c` names, or that the broker of `-b` belongs to.
@@ -117,6 +125,7 @@ impl Update {
             // A new group gets stored settings, which tell it from one that a consumer created on use.
             fifo: self.orderly.or(is_new.then_some(false)),
             max_attempts: self.retries.map(|retries| retries.saturating_add(1)),
+            expire_unread: self.expire_unread,
             ..Default::default()
         };
         if let Some(json) = &self.retry_policy {
@@ -136,7 +145,8 @@ pub(crate) struct DeleteGroup {
     /// Only in this cluster.
     #[arg(short = 'c', long = "clusterName")]
     cluster: Option<String>,
-    /// false: keep the offsets, for when the consumer group is used again [default: true].
+    /// false: keep the offsets, for when the consumer group is used again. They hold no messages
+    /// meanwhile [default: true].
     #[arg(short = 'r', long = "removeOffset", action = clap::ArgAction::Set)]
     remove_offset: Option<bool>,
     #[command(flatten)]

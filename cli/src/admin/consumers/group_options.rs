@@ -1,4 +1,4 @@
-//! The options of consumer groups that only classic clients use.
+//! The options of consumer groups: `expire_unread`, and those that only classic clients use.
 
 use proto::{
     ConsumerGroup,
@@ -28,6 +28,9 @@ pub(crate) fn add_to_json(options: &GroupOptions, settings: &mut Value) {
         if is_disabled {
             settings[key] = false.into();
         }
+    }
+    if options.expire_unread {
+        settings["expire_unread"] = true.into();
     }
     for (key, topics) in
         [("pop_topics", &options.pop_topics), ("pull_topics", &options.pull_topics)]

@@ -6,6 +6,7 @@ pub(super) mod connections;
 pub(super) mod consumer_group;
 pub(super) mod consumer_status;
 pub(super) mod dead_letters;
+pub(super) mod forget_topic;
 pub(super) mod group_options;
 pub(super) mod handovers;
 mod held_back;

@@ -103,7 +103,12 @@ impl Progress {
         }
         let rollouts = rollouts::list(parts, self.topic.as_ref());
         let unordered = unordered_fifo_topics(parts, self.topic.as_ref());
+        let expired = expired_unread(parts, self.topic.as_ref());
         if stats.is_ok() {
+            json["expired_unread"] = expired
+                .iter()
+                .map(|(topic, messages)| json!({ "topic": topic, "messages": messages }))
+                .collect();
             json["unordered_fifo_topics"] = json!(unordered);
             json["rollouts"] = rollouts.iter().map(Rollout::json).collect();
             json["obstacles"] = obstacles.json();
@@ -116,7 +121,10 @@ impl Progress {
                 .line(format!("lag by priority in {topic}: {}", Vec::from_iter(lags).join(", ")));
         }
 
-        let mut lines = Vec::from_iter(rollouts.iter().flat_map(Rollout::lines));
+        let mut lines = Vec::from_iter(expired.iter().map(|(topic, messages)| {
+            format!("lost through expire_unread: {messages} unread messages of {topic}")
+        }));
+        lines.extend(rollouts.iter().flat_map(Rollout::lines));
         lines.extend(obstacles.lines());
         lines.extend(unordered.iter().map(|topic| {
             format!(
@@ -125,13 +133,24 @@ impl Progress {
             )
         }));
         if let Err(error) = stats {
-            lines.push(format!("warning: rollouts and obstacles are unknown: {error}"));
+            lines.push(format!(
+                "warning: lost messages, rollouts and obstacles are unknown: {error}"
+            ));
         }
         Ok(lines.into_iter().fold(report, Report::line))
     }
 
     async fn of_all(&self, session: &Session) -> Result<Report> {
-        let mut rows = Rows::new(["group", "in order", "attempts", "topics", "in flight", "lag"]);
+        let mut rows = Rows::new([
+            "group",
+            "in order",
+            "attempts",
+            "topics",
+            "in flight",
+            "lag",
+            "expired unread",
+        ]);
+        let expired = self.expired_by_group(session).await;
         let mut json = Vec::new();
         let sorted: BTreeMap<_, _> =
             groups(session).await?.into_iter().map(|group| (group.group.clone(), group)).collect();
@@ -142,6 +161,7 @@ impl Progress {
             topics.dedup();
             let in_flight: u64 = queues.iter().map(|queue| queue.lasting).sum();
             let lag: u64 = queues.iter().map(lag).sum();
+            let lost = expired.as_ref().map(|expired| expired.get(&name).copied().unwrap_or(0));
             json.push(json!({
                 "group": name,
                 "fifo": group.fifo,
@@ -149,6 +169,7 @@ impl Progress {
                 "topics": topics,
                 "in_flight": in_flight,
                 "lag": lag,
+                "expired_unread": lost,
             }));
             rows.push([
                 name,
@@ -157,10 +178,32 @@ impl Progress {
                 topics.join(", "),
                 in_flight.to_string(),
                 lag.to_string(),
+                lost.map_or_else(|| "unknown".to_owned(), |lost| lost.to_string()),
             ]);
         }
         Ok(Report::new(json!({ "groups": json })).rows(rows))
     }
+
+    /// The unread messages that each consumer group has lost; `None` if that is unknown.
+    async fn expired_by_group(&self, session: &Session) -> Option<BTreeMap<String, u64>> {
+        let mut totals = BTreeMap::new();
+        for part in list_stats(session, String::new()).await.ok()? {
+            let lost = expired_unread(std::slice::from_ref(&part), self.topic.as_ref());
+            *totals.entry(part.group.clone()).or_default() += lost.values().sum::<u64>();
+        }
+        Some(totals)
+    }
+}
+
+/// The unread messages that were lost on all broker groups, by topic.
+fn expired_unread<'a>(parts: &'a [GroupStats], only: Option<&Topic>) -> BTreeMap<&'a str, u64> {
+    let mut by_topic = BTreeMap::new();
+    for (topic, messages) in parts.iter().flat_map(|part| &part.expired_unread) {
+        if only.is_none_or(|only| only.as_str() == topic) {
+            *by_topic.entry(topic.as_str()).or_default() += messages;
+        }
+    }
+    by_topic
 }
 
 /// For each PRIORITY topic among `queues`, the lag by priority over all broker groups.
@@ -192,8 +235,12 @@ pub(in crate::admin) async fn has_obstacles(session: &Session, group: &ConsumerG
 
 /// The consumer group on each broker group.
 async fn group_stats(session: &Session, group: &ConsumerGroup) -> Result<Vec<GroupStats>, Failure> {
-    let request =
-        ListStatsRequest { group: group.to_string(), with_groups: true, ..Default::default() };
+    list_stats(session, group.to_string()).await
+}
+
+/// An empty name stands for all consumer groups.
+async fn list_stats(session: &Session, group: String) -> Result<Vec<GroupStats>, Failure> {
+    let request = ListStatsRequest { group, with_groups: true, ..Default::default() };
 
     let call = session.call(request, |mut c, r| async move { c.list_stats(r).await });
     let stats = call.await?;

@@ -46,7 +46,14 @@ impl Deletion<'_> {
         };
 
         counts.retain(|item| self.spares(item.kind()));
-        (!counts.is_empty()).then(|| format!("these stay: {}", describe(&counts)))
+        let has_dead_letters = counts.iter().any(|item| item.kind() == Kind::DeadLetters);
+        let until = match self {
+            Self::Group(group) if has_dead_letters => format!(
+                "; the dead letters stay until you run mqadmin discardDeadLetters -g {group}"
+            ),
+            _ => String::new(),
+        };
+        (!counts.is_empty()).then(|| format!("these stay: {}{until}", describe(&counts)))
     }
 
     /// Whether messages of this kind outlast the deletion.

@@ -12,7 +12,7 @@ use crate::{
         brokers::{broker_config, quotas},
         consumers::consumer_group,
         session::Session,
-        topics::{dedup, queue_counts, topic},
+        topics::{dedup, queue_counts, topic, unread},
     },
     failure::Failure,
     output::Report,
@@ -37,7 +37,7 @@ impl Export {
             "quotas": quotas.json()["quotas"],
         });
         add_attributes(session, &mut all).await?;
-        add_deduplication(session, &mut all).await?;
+        add_host_settings(session, &mut all).await?;
         let Some(path) = self.path else {
             return Ok(Report::new(all.clone()).document(&format!("{all:#}")));
         };
@@ -59,13 +59,25 @@ impl Export {
     }
 }
 
-async fn add_deduplication(session: &Session, all: &mut Value) -> Result<()> {
-    let hosts = queue_counts::list(session, "").await?.into_iter();
-    let by_name: BTreeMap<_, _> =
-        hosts.filter_map(|host| Some((host.topic, host.keys?.deduplication?))).collect();
+/// Adds the deduplication and `expire_unread` to the topics that have them.
+async fn add_host_settings(session: &Session, all: &mut Value) -> Result<()> {
+    let mut by_name = BTreeMap::<_, Vec<_>>::new();
+    for host in queue_counts::list(session, "").await? {
+        by_name.entry(host.topic.clone()).or_default().push(host);
+    }
+
     for entry in all["topics"].as_array_mut().into_iter().flatten() {
-        if let Some(settings) = entry["name"].as_str().and_then(|name| by_name.get(name)) {
+        let Some(hosts) = entry["name"].as_str().and_then(|name| by_name.get(name)) else {
+            continue;
+        };
+        if let Some(settings) =
+            hosts.iter().rev().find_map(|host| host.keys.as_ref()?.deduplication.as_ref())
+        {
             entry["dedup"] = dedup::as_json(settings);
+        }
+        // The file has one value for all broker groups, and an import must not widen a loss.
+        if hosts.iter().all(unread::expires) {
+            entry["expire_unread"] = true.into();
         }
     }
     Ok(())

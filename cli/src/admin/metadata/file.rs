@@ -20,6 +20,7 @@ pub(crate) struct ImportedTopic {
     pub(super) retention_ms: u64,
     /// 0 means no limit.
     pub(super) retention_bytes: u64,
+    pub(super) expire_unread: bool,
     /// The queues in each broker group. RocketMQ's files do not have them.
     pub(super) placement: Vec<Placement>,
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use proto::{
     admin::{
-        GroupConfig, GroupSpec, LimitedKind, TopicConfig, TopicHost, TopicInfo, TopicSpec,
-        change_request::Change,
+        GroupConfig, GroupSpec, LimitedKind, TopicConfig, TopicHost, TopicInfo, TopicOptions,
+        TopicSpec, change_request::Change,
     },
     lite::{AttributeMap, TopicAttributes},
     spec::{StoredGroup, differences, group_change, group_settings},
@@ -101,6 +101,9 @@ impl Plan {
             let limit = retention::describe(spec.retention_ms(), spec.retention_bytes());
             self.limits.push(format!("{name}: {limit}"));
         }
+        if spec.expires_unread() {
+            self.limits.push(format!("{name}: unread messages expire too"));
+        }
         if let seconds @ 1.. = TopicAttributes::parse(&spec.attributes)?.expiration_s {
             self.limits.push(format!("{name}: {}", retention::describe_lite(seconds)));
         }
@@ -151,7 +154,7 @@ fn compare_topic(
     old: &TopicInfo,
     spec: &TopicSpec,
 ) -> Status {
-    let ImportedTopic { config, retention_ms: ms, retention_bytes: bytes, placement } = wanted;
+    let ImportedTopic { config, retention_ms: ms, retention_bytes: bytes, placement, .. } = wanted;
     let counted = |old: &TopicConfig| TopicConfig { queues: config.queues, ..old.clone() };
     let is_same = old.config.as_ref().map(counted).as_ref() == Some(config)
         && old.placement.iter().filter(|share| share.queues > 0).count() == placement.len()
@@ -161,6 +164,7 @@ fn compare_topic(
             .deduplication
             .get(&config.topic)
             .is_none_or(|settings| dedup::of_spec(spec).as_ref() == Some(settings))
+        && spec.expires_unread() == wanted.expire_unread
         && (*bytes == 0 || old.retention_bytes == *bytes)
         && spec.attributes == file.attributes_of(LimitedKind::Topic, &config.topic);
     if is_same { Status::Same } else { Status::Differs }
@@ -188,6 +192,9 @@ impl Metadata {
                 broker_name: share.broker_name.clone(),
                 write_queues: Some(share.queues),
                 permission: Some(topic.config.permission),
+                options: topic
+                    .expire_unread
+                    .then(|| TopicOptions { expire_unread: Some(true), ..Default::default() }),
                 ..Default::default()
             };
             spec.hosts.push(host);

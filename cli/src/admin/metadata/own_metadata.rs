@@ -40,6 +40,8 @@ struct TopicEntry {
     #[serde(default)]
     retention_bytes: u64,
     #[serde(default)]
+    expire_unread: bool,
+    #[serde(default)]
     attributes: AttributeMap,
     dedup: Option<DedupEntry>,
 }
@@ -67,6 +69,8 @@ struct GroupEntry {
     consume_broadcast_enable: Option<bool>,
     notify_consumer_ids_changed_enable: Option<bool>,
     retry_enable: Option<bool>,
+    #[serde(default)]
+    expire_unread: bool,
     #[serde(default)]
     pop_topics: Vec<String>,
     #[serde(default)]
@@ -117,7 +121,7 @@ impl Metadata {
     }
 
     fn own_topic(&mut self, entry: TopicEntry) -> Result<()> {
-        let TopicEntry { name, retention_ms, retention_bytes, .. } = entry;
+        let TopicEntry { name, retention_ms, retention_bytes, expire_unread, .. } = entry;
         if is_system_topic(&name)? {
             self.system.push(name);
             return Ok(());
@@ -153,7 +157,13 @@ impl Metadata {
             self.deduplication.insert(name.clone(), settings);
         }
         let config = TopicConfig { topic: name, queues, permission: permission.into(), accepts };
-        self.topics.push(ImportedTopic { config, retention_ms, retention_bytes, placement });
+        self.topics.push(ImportedTopic {
+            config,
+            retention_ms,
+            retention_bytes,
+            expire_unread,
+            placement,
+        });
         Ok(())
     }
 
@@ -185,6 +195,11 @@ impl Metadata {
             .chain(&entry.pull_topics)
             .try_for_each(|name| Topic::check(name))?;
         self.add_group_options(&entry.group, enabled, [entry.pop_topics, entry.pull_topics]);
+        if entry.expire_unread {
+            let options = self.group_options.entry(entry.group.clone()).or_default();
+            options.group.clone_from(&entry.group);
+            options.expire_unread = true;
+        }
         self.groups.push(GroupConfig {
             group: entry.group,
             fifo: entry.consume_message_orderly,

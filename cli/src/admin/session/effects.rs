@@ -113,6 +113,7 @@ calls! { NotIdempotent:
 
 responses!(
     admin::AlterSpecResponse,
+    admin::ForgetTopicResponse,
     admin::ImportMessagesResponse,
     admin::PurgeMessagesResponse,
     admin::SkipRetriesResponse
@@ -128,6 +129,12 @@ impl CallRequest for admin::AlterSpecRequest {
         } else {
             Effect::Idempotent
         }
+    }
+}
+
+impl CallRequest for admin::ForgetTopicRequest {
+    fn effect(&self) -> Effect {
+        if self.dry_run { Effect::Read } else { Effect::NotIdempotent }
     }
 }
 

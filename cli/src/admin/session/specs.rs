@@ -46,13 +46,24 @@ pub(crate) async fn alter(
     session: &Session,
     request: AlterSpecRequest,
 ) -> Result<AlterSpecResponse, Failure> {
+    let wants_expiry = expires_unread(request.topic.as_ref(), request.group.as_ref());
     let call = session.call(request, |mut c, r| async move { c.alter_spec(r).await });
     let mut response = Box::pin(call).await?;
     Failure::of(response.error.take())?;
 
+    if wants_expiry && !expires_unread(response.topic.as_ref(), response.group.as_ref()) {
+        let why = "the access point does not know expire_unread, and has taken only the rest of the \
+                   change; upgrade it, and repeat the command";
+        return Err(Failure::Rejected(why.to_owned()));
+    }
+
     warn_once(&response.order_warning);
     warn_once(&forgotten_keys(&response).unwrap_or_default());
     Ok(response)
+}
+
+fn expires_unread(topic: Option<&TopicSpec>, group: Option<&GroupSpec>) -> bool {
+    topic.is_some_and(TopicSpec::expires_unread) || group.is_some_and(GroupSpec::expire_unread)
 }
 
 fn forgotten_keys(response: &AlterSpecResponse) -> Option<String> {

@@ -93,6 +93,7 @@ pub(super) fn host(host: &TopicHost) -> Entry {
         ("permission", Some(permission_word(host.permission()).into())),
         ("local_time", local_time.map(|ms| format_duration(ms).into())),
         ("trace", options.trace().then_some(true.into())),
+        ("expire_unread", options.expire_unread().then_some(true.into())),
         ("order", options.order().then_some(true.into())),
         ("sys_flag", options.sys_flag.filter(|flag| *flag > 0).map(Value::from)),
         ("multi_tag", options.multi_tag().then_some(true.into())),
@@ -126,6 +127,7 @@ pub(super) fn group(spec: &GroupSpec) -> Entry {
         ("broadcast", Some((!spec.broadcast_disabled()).into())),
         ("retry_queue", Some((!spec.retries_disabled()).into())),
         ("notify_members", Some((!spec.notify_disabled()).into())),
+        ("expire_unread", Some(spec.expire_unread().into())),
         ("request_modes", table(&spec.request_modes)),
         ("attributes", table(&spec.attributes)),
     ])

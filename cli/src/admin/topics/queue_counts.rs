@@ -16,6 +16,7 @@ pub(crate) fn of_spec(spec: Option<TopicSpec>) -> Vec<QueueConfig> {
         write_queues: host.write_queues(),
         permission: host.permission(),
         broker_name: host.broker_name,
+        options: host.options,
         ..Default::default()
     };
     spec.into_iter().flat_map(|spec| spec.hosts).map(of_host).collect()

@@ -1,4 +1,5 @@
-//! Retention limits in words, and the warning before a change that deletes unread messages.
+//! Retention limits in words, and the warning before a change that deletes unread messages. That
+//! happens only in a topic without consumer groups, and through `expire_unread`.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +64,9 @@ pub(crate) fn describe_setting(key: &str, value: Option<&str>) -> Option<String>
     };
     Some(match key {
         "log.retention_time" => format!("by default, messages are kept for {}", time()?),
-        "log.dead_letter_retention_time" => format!("dead letters are kept for {}", time()?),
+        "log.dead_letter_retention_time" => {
+            format!("consumed and redriven dead letters are kept for {}", time()?)
+        }
         "log.retention_bytes" => match value.map(parse_size::<u64>).transpose().ok()? {
             None => "the log has the size limit that each node was started with".to_owned(),
             Some(0) => "the log has no size limit".to_owned(),
@@ -152,7 +155,7 @@ impl Preview {
                 Some(ms) => format!("in {}; to keep them, run {undo} before then", in_words(ms)),
             };
             terminal::warn(&format!(
-                "{limits}: {about}{total} unread messages of {topics} will expire {when}"
+                "{limits}: {about}{total} unread messages of {topics}, which no consumer group waits for, will expire {when}"
             ));
         }
         total > 0 || self.failure.is_some()
@@ -185,7 +188,7 @@ mod tests {
         assert_eq!(describe(3_600_000, 0), "messages are kept for 1 hour");
         assert_eq!(describe(FOREVER, 9), "messages are kept for ever, up to 9 B on each broker");
         let letters = describe_setting("log.dead_letter_retention_time", Some("72m"));
-        assert_eq!(letters.unwrap(), "dead letters are kept for 72 minutes");
+        assert_eq!(letters.unwrap(), "consumed and redriven dead letters are kept for 72 minutes");
         assert_eq!(describe_setting("max_delay", Some("72m")), None);
     }
 }

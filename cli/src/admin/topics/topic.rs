@@ -17,10 +17,11 @@ use serde_json::{Value, json};
 use super::{
     attributes,
     dedup::{self, DedupFlags},
-    dry_run, lite, local_time,
+    dry_run, holds, lite, local_time,
     lookup::{describe, find, has_type, name, permission_name, topics},
     queue_counts,
     retention::{self, Preview},
+    unread,
 };
 use crate::{
     admin::{
@@ -69,13 +70,19 @@ pub(crate) struct Update {
     /// as ordered, so that deduplication leaves classic sends in their queues.
     #[arg(short = 'o', long = "order", num_args = 0..=1, default_missing_value = "true", value_parser = clap::builder::BoolishValueParser::new())]
     ordered: Option<bool>,
-    /// Retention time: milliseconds, a duration such as 72h, or `forever`; 0 uses the brokers'
+    /// How long consumed messages are kept: milliseconds, a duration such as 72h, or `forever`; 0 uses the brokers'
     /// setting [default for a new topic: 0].
     #[arg(long = "retentionMs", value_parser = retention::parse_time)]
     retention_ms: Option<u64>,
-    /// Retention size on each broker, such as 10GiB; 0 is unlimited [default for a new topic: 0].
+    /// Size limit on each broker, such as 10GiB. At it, consumed messages are deleted early, and then
+    /// sends are refused. 0 is unlimited [default for a new topic: 0].
     #[arg(long = "retentionBytes", value_parser = parse_size::<u64>)]
     retention_bytes: Option<u64>,
+    /// true: the retention time, a size limit and a full disk also delete messages that consumer
+    /// groups have not consumed. false: those stay, and sends are refused when space runs out
+    /// [default for a new topic: false].
+    #[arg(long = "expireUnread", alias = "expire-unread", action = clap::ArgAction::Set)]
+    expire_unread: Option<bool>,
     /// With tiered storage: how long messages stay on the replicas, such as 1h. `forever` keeps the
     /// topic local, and 0 uses the brokers' tier.local_time [default for a new topic: 0].
     #[arg(long = "localTime", value_name = "TIME", value_parser = local_time::parse)]
@@ -119,19 +126,28 @@ impl Update {
         }
         let names_dedup = change.names_deduplication();
         let mut limits = self.confirm_limits(session, old.as_ref(), &change).await?;
-        limits.extend(self.local_time_ms.map(local_time::describe));
-        limits.extend(self.trace.map(describe_tracing));
+        let names_limits = !limits.is_empty() || self.expire_unread.is_some();
 
         request.dry_run = self.dry_run;
         let altered = specs::alter(session, request).await?;
 
         let topic = altered.topic_info.unwrap_or_default();
         let deduplication = altered.topic.as_ref().and_then(dedup::of_spec);
+        let queues = queue_counts::of_spec(altered.topic);
+        if names_limits {
+            limits.push(unread::describe_topic(&self.topic, &queues, topic.retention_bytes));
+        }
+        if self.expire_unread == Some(true) {
+            limits.push(unread::AFTER_GRACE.to_owned());
+        }
+        limits.extend(self.local_time_ms.map(local_time::describe));
+        limits.extend(self.trace.map(describe_tracing));
         limits.extend(names_dedup.then(|| dedup::describe(deduplication.as_ref())));
         limits.extend(deduplication.as_ref().filter(|_| names_dedup).and_then(dedup::advice));
-        let queues = queue_counts::of_spec(altered.topic);
+
         let mut json =
             json!({ "topic": as_json(&topic), "brokers": queue_counts::as_json(&queues) });
+        json["expire_unread"] = queues.iter().any(unread::expires).into();
         if let Some(settings) = &deduplication {
             json["dedup"] = dedup::as_json(settings);
         }
@@ -152,8 +168,8 @@ impl Update {
         Ok(queue_counts::shown(report.rows(table(&[topic])), &queues, &held))
     }
 
-    /// Asks before new limits delete unread messages. Returns the limits in words, and in a dry run
-    /// their effect too.
+    /// Asks before new limits delete unread messages that no consumer group waits for. Returns the
+    /// limits in words, and in a dry run their effect too.
     async fn confirm_limits(
         &self,
         session: &Session,
@@ -235,6 +251,7 @@ impl Update {
             || self.permission.is_some()
             || self.local_time_ms.is_some()
             || self.trace.is_some()
+            || self.expire_unread.is_some()
     }
 
     /// The change on each broker group, without its name.
@@ -255,6 +272,9 @@ impl Update {
         };
         if self.trace.is_some() {
             host.options.get_or_insert_default().trace = self.trace;
+        }
+        if self.expire_unread.is_some() {
+            host.options.get_or_insert_default().expire_unread = self.expire_unread;
         }
         Ok(host)
     }
@@ -338,6 +358,7 @@ impl UpdatePermission {
             ordered: None,
             retention_ms: None,
             retention_bytes: None,
+            expire_unread: None,
             local_time_ms: None,
             trace: None,
             dedup: DedupFlags::default(),
@@ -399,6 +420,11 @@ pub(crate) struct Status {
 
 impl Status {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let report = self.settings_and_queues(session).await?;
+        Ok(holds::add_to(report, session, &self.topic).await)
+    }
+
+    async fn settings_and_queues(&self, session: &Session) -> Result<Report> {
         let response = describe(session, &self.topic).await?;
         let mut queues = response.queues;
         queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
@@ -426,10 +452,13 @@ impl Status {
         let counts = queue_counts::list(session, self.topic.as_str()).await?;
         let mut json =
             json!({ "topic": topic, "queues": json, "brokers": queue_counts::as_json(&counts) });
+        json["expire_unread"] = counts.iter().any(unread::expires).into();
+        let of_unread = unread::describe_topic(&self.topic, &counts, kept.bytes);
+
         if !response.topic.is_some_and(|topic| has_type(&topic, MessageType::Lite)) {
             let settings =
                 counts.iter().find_map(|config| config.keys.as_ref()?.deduplication.as_ref());
-            let mut lines = vec![line];
+            let mut lines = vec![line, of_unread];
             if let Some(settings) = settings {
                 json["dedup"] = dedup::as_json(settings);
                 lines.push(dedup::describe(Some(settings)));
@@ -442,7 +471,7 @@ impl Status {
             "its messages are in lite topics (see listLiteTopics); attributes: {attributes}"
         );
         json["attributes"] = attributes;
-        Ok(Report::new(json).line(line).line(note))
+        Ok(Report::new(json).line(line).line(of_unread).line(note))
     }
 }
 

@@ -66,6 +66,31 @@ pub(super) fn stats(list: &mut admin::ListStatsResponse, access: &Access) {
     let describe = Actions::GET.or(Actions::CREATE).or(Actions::UPDATE);
     list.topics.retain(|topic| access.may(&Permission::topic(&topic.topic, describe)));
     list.groups.retain(|group| access.may(&Permission::group(&group.group, Actions::GET)));
+    list.refused_topics.retain(|topic| access.may(&Permission::topic(topic, describe)));
+
+    for topic in &mut list.topics {
+        hide_consumer_groups(topic, access);
+    }
+}
+
+/// Leaves the size of each hold, and the fact of a refusal.
+fn hide_consumer_groups(topic: &mut admin::TopicStats, access: &Access) {
+    for hold in &mut topic.holds {
+        if !access.may(&Permission::group(&hold.group, Actions::GET)) {
+            hold.group.clear();
+            hold.last_active_ms = None;
+            hold.has_members = false;
+        }
+    }
+
+    // A producer gets the text with each refused send.
+    let may_read_reason = || {
+        access.may(&Permission::topic(&topic.topic, Actions::PUB))
+            || access.may(&Permission::cluster(Actions::GET))
+    };
+    if topic.refusal.is_some() && !may_read_reason() {
+        topic.refusal = Some(admin::SendRefusal::default());
+    }
 }
 
 pub(super) fn subscriptions(list: &mut admin::ListSubscriptionsResponse, access: &Access) {

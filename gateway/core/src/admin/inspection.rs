@@ -33,8 +33,12 @@ impl AdminFanout {
         for part in responses.succeeded {
             merged.topics.extend(part.topics);
             merged.groups.extend(part.groups);
+            merged.refused_topics.extend(part.refused_topics);
             merged.requires_operator_secret |= part.requires_operator_secret;
         }
+
+        merged.refused_topics.sort();
+        merged.refused_topics.dedup();
         Ok(merged)
     }
 

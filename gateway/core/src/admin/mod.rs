@@ -23,6 +23,7 @@ mod deletions;
 mod erased;
 mod fanout;
 mod filters;
+mod forget_topic;
 mod group_options;
 mod handovers;
 mod inspection;

@@ -32,10 +32,12 @@ pub(super) fn named(kind: LimitedKind, name: &str, actions: Actions) -> Permissi
 pub(super) fn alter_spec(request: &admin::AlterSpecRequest) -> Vec<Permission> {
     let topic = request.topic.iter().map(|spec| {
         let has_retention = spec.retention_ms.is_some() || spec.retention_bytes.is_some();
-        Permission::topic(&spec.topic, if has_retention { UPDATE } else { PUT })
+        let can_delete = has_retention || spec.expires_unread();
+        Permission::topic(&spec.topic, if can_delete { UPDATE } else { PUT })
     });
     let group = request.group.iter().map(|spec| {
-        Permission::group(&spec.group, if spec.enabled.is_some() { UPDATE } else { PUT })
+        let needs_update = spec.enabled.is_some() || spec.expire_unread();
+        Permission::group(&spec.group, if needs_update { UPDATE } else { PUT })
     });
     // Only nodes send the parts, and a forwarded request has the permissions of the client's.
     let is_of_node = request.parts.is_some();
@@ -68,7 +70,8 @@ pub(super) fn put_attributes(attributes: Option<&admin::Attributes>) -> Vec<Perm
 pub(super) fn put_group_options(options: Option<&admin::GroupOptions>) -> Vec<Permission> {
     let Some(options) = options else { return vec![Permission::cluster(UPDATE)] };
 
-    let actions = if options.deleted { DELETE } else { PUT };
+    let change = if options.expire_unread { UPDATE } else { PUT };
+    let actions = if options.deleted { DELETE } else { change };
     let topics = options.pop_topics.iter().chain(&options.pull_topics);
     let mut permissions = vec![Permission::group(&options.group, actions)];
     permissions.extend(topics.map(|topic| Permission::topic(topic, REFER)));

@@ -89,7 +89,10 @@ declare! {
         route: custom(AdminFanout::put),
     }
     UpdateTopic {
-        permissions: |r| [Permission::topic(&r.topic, PUT)],
+        permissions: |r| {
+            let expires_unread = r.options.as_ref().is_some_and(admin::TopicOptions::expire_unread);
+            [Permission::topic(&r.topic, if expires_unread { UPDATE } else { PUT })]
+        },
         audit: |r| Change::topic("UpdateTopic", &r.topic),
         limit: Limit::LARGE,
         is_idempotent: |r| !r.route.as_ref().is_some_and(|route| route.create_only),
@@ -200,6 +203,18 @@ declare! {
         // A second reset would undo the progress made in between.
         is_idempotent: |_| false,
         route: custom(AdminFanout::reset),
+    }
+    ForgetTopic {
+        permissions: |r| {
+            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
+        },
+        audit: |r| {
+            let change = Change::group("ForgetTopic", Subject::Task, &r.group);
+            Vec::from_iter((!r.dry_run).then_some(change))
+        },
+        // A retry would not count the messages that the first attempt gave up.
+        is_idempotent: |r| r.dry_run,
+        route: custom(AdminFanout::forget),
     }
     ListInFlight {
         permissions: |r| [Permission::group(&r.group, GET)],

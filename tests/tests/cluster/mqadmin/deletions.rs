@@ -52,13 +52,18 @@ async fn apply_refuses_until_every_message_is_read() {
         "topics: {new: {}}",
         "topics: {new: {}, shop-orders: {queues: 2}}",
         "topics: {new: {}, shop-orders: {queues: 2, retention: 10m}}",
-        "topics: {new: {}, shop-orders: {queues: 2, retention: forever, retention_bytes: 1KiB}}",
     ] {
         assert_has(&apply(1, specs).await, "10 messages that no consumer group reads");
     }
     let narrow = "topics: {new: {}, shop-orders: {queues: 1, read_queues: 1, retention: forever}}";
     assert_has(&apply(1, narrow).await, "would hide unread messages of shop-orders");
     assert_eq!(shell.ok("exportSpec").await, before);
+
+    // A size limit takes unread messages only from a topic that has given them up.
+    let given_up = "queues: 2, retention: forever, expire_unread: true";
+    apply(0, &format!("topics: {{shop-orders: {{{given_up}}}}}")).await;
+    let smaller = format!("topics: {{shop-orders: {{{given_up}, retention_bytes: 1KiB}}}}");
+    assert_has(&apply(1, &smaller).await, "10 messages that no consumer group reads");
 
     // These limits leave time to read, or are higher than the current one.
     apply(0, "topics: {shop-orders: {queues: 2, retention: 7d}}").await;
@@ -192,7 +197,10 @@ async fn messages_outside_the_queues_are_deleted_or_named() {
     for (line, remains) in [
         ("purgeMessages -t shop-reminders -e now -y", "these stay: 1 delayed messages"),
         ("deleteTopic -t shop-orders -y", "these stay: 1 dead letters of billing"),
-        ("deleteSubGroup -g billing -y", "these stay: 1 dead letters of billing"),
+        (
+            "deleteSubGroup -g billing -y",
+            "these stay: 1 dead letters of billing; the dead letters stay until you run mqadmin discardDeadLetters -g billing",
+        ),
     ] {
         assert_has(&shell.ok(line).await, remains);
     }

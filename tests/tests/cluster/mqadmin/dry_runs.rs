@@ -23,8 +23,11 @@ async fn a_dry_run_of_an_update_shows_the_differences_and_the_loss() {
     assert_eq!(wider["topic"]["queues_per_broker"], 4);
     assert_has(&shell.ok("updateTopic -t orders -w 4 --dryRun").await, "2 -> 4");
 
+    let shorter = shell.ok("updateTopic -t orders --retentionMs 1 --dryRun").await;
+    assert_has(&shorter, "10 unread messages would expire");
     let smaller = shell.ok("updateTopic -t orders --retentionBytes 1KiB --dryRun").await;
-    assert_has(&smaller, "unread messages would expire");
+    assert_has(&smaller, "sends are refused");
+    assert!(!smaller.contains("would expire"), "{smaller}");
     shell.exits(1, "updateTopic -t orders -b broker-z --dryRun").await;
 
     assert_eq!(shell.ok("exportSpec").await, before);

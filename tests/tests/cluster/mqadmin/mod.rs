@@ -8,8 +8,10 @@
 mod catch_up;
 mod deletions;
 mod dry_runs;
+mod expire_unread;
 mod extend_topics;
 mod failover;
+mod holds;
 mod import_conflicts;
 mod import_metadata;
 mod import_rate;

@@ -65,7 +65,7 @@ async fn a_lowered_limit_can_be_undone_after_a_failover_and_a_restart() {
         "updateBrokerConfig -k log.retention_time -v 72ms",
         idle,
         "updateTopic -t by-time --retentionMs 72",
-        "updateTopic -t by-size --retentionMs forever --retentionBytes 10",
+        "updateTopic -t by-size --retentionMs forever --retentionBytes 10 --expireUnread true",
     ] {
         admin(&cluster, line).await;
     }
@@ -104,10 +104,18 @@ async fn a_change_counts_the_unread_messages_and_asks_at_a_terminal() {
     std::fs::write(&file, "topics:\n  orders: {queues: 1, retention: 1ms}").expect("a file");
     let apply = format!("apply -f {} --deleteUnread --dryRun", file.display());
     let preview = Shell(&cluster).exits(5, &apply).await;
-    assert_has(&preview, "10 unread messages of orders will expire");
+    assert_has(&preview, "10 unread messages of orders, which no consumer group waits for, will");
     assert_has(&preview, "retention: (not set) -> 1ms");
+
+    // `billing` waits for the messages of `single`, until it gives them up.
+    let shorter = "updateBrokerConfig -k log.retention_time -v 1ms";
+    assert_prints(&cluster, shorter, "10 unread messages of orders, which").await;
+    let smaller = output(&cluster, "updateTopic -t single --retentionBytes 25KiB --dryRun").await;
+    assert!(!smaller.contains("would expire"), "{smaller}");
+    admin(&cluster, "updateSubGroup -g billing --expireUnread true").await;
+
     for (line, text) in [
-        ("updateBrokerConfig -k log.retention_time -v 1ms", "17 unread messages of orders, single"),
+        (shorter, "17 unread messages of orders, single"),
         ("updateBrokerConfig -k log.retention_time -v 72m", "messages are kept for 72 minutes"),
         (
             "updateTopic -t single --retentionBytes 25KiB",
@@ -118,7 +126,7 @@ async fn a_change_counts_the_unread_messages_and_asks_at_a_terminal() {
         ("updateTopic -t single --retentionBytes 1", "0 --retentionBytes 1048576 before then"),
         (
             "updateTopic -t orders --retentionMs 1",
-            "10 unread messages of orders will expire in 1 minute",
+            "10 unread messages of orders, which no consumer group waits for, will expire in 1 minute",
         ),
     ] {
         assert_prints(&cluster, line, text).await;

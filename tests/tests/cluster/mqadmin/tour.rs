@@ -423,6 +423,8 @@ impl Tour {
         self.step("handoverStatus -t ledger").await;
         self.step("releaseHandover -t ledger -g billing --yes").await;
         self.step("releaseRollout -t ledger -g billing --yes").await;
+        self.unrecorded("resetOffsetByTime -g billing -t ledger -s 0 --yes").await;
+        self.step("forgetTopic -g billing -t ledger --yes").await;
         self.unrecorded("deleteTopic -t ledger --yes").await;
         self.step(&format!("retireBroker -b {name} --wait 60 --yes")).await;
         self.step("moveTopic status --all").await;

@@ -130,7 +130,7 @@ async fn evicted_unread_messages_raise_an_alert() {
     send(&cluster, &cluster.producer("orders"), 100, |_| {}).await;
     receive(&cluster, "audit", "orders", Duration::from_mins(10)).await;
     let healthy = scrape(&cluster).await;
-    admin(&cluster, "updateTopic -t orders --retentionBytes 1000").await;
+    admin(&cluster, "updateTopic -t orders --retentionBytes 1000 --expireUnread true").await;
     let broken = exceeding(&cluster, "raftmq_evicted_unread_messages_total", 0.0).await;
     assert_fire(&healthy, &broken, &[], 1, &["UnreadMessagesEvicted"]);
     cluster.finish().await;

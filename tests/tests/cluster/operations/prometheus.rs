@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 use tests::{Cluster, binaries, http};
@@ -97,17 +97,35 @@ pub(crate) fn assert_only(scrape: &Scrape, alerts: &[&str]) {
     test_rules(&input, &[json!({ "expr": expr, "eval_time": "130m", "exp_samples": firing })]);
 }
 
+/// A text with the summary of an alert that fires at once. promtool prints it only as a difference
+/// from the expected alerts, so none is expected.
+pub(crate) fn summary(scrape: &Scrape, alert: &str) -> String {
+    let input: Vec<_> = scrape
+        .iter()
+        .map(|(series, value)| json!({ "series": series, "values": format!("{value}+0x2") }))
+        .collect();
+    let check = json!({ "eval_time": "1m", "alertname": alert, "exp_alerts": [] });
+
+    let test = json!({ "interval": "1m", "input_series": input, "alert_rule_test": [check] });
+    let output = run_promtool(&test);
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
 fn test_rules(input: &[Value], checks: &[Value]) {
-    let rules = binaries::repository().join("docs/operations/alerts.yml");
     let test = json!({ "interval": "1m", "input_series": input, "promql_expr_test": checks });
+    let output = run_promtool(&test);
+    assert!(output.status.success(), "{output:?}");
+}
+
+fn run_promtool(test: &Value) -> Output {
+    let rules = binaries::repository().join("docs/operations/alerts.yml");
     let file = tempfile::NamedTempFile::new().expect("a file");
     serde_json::to_writer(&file, &json!({ "rule_files": [rules], "tests": [test] }))
         .expect("write");
     let mut promtool = Command::new(binaries::target().join("clients/promtool"));
-    let output = promtool
+    promtool
         .args(["test", "rules"])
         .arg(file.path())
         .output()
-        .expect("`make clients` installs promtool");
-    assert!(output.status.success(), "{output:?}");
+        .expect("`make clients` installs promtool")
 }

@@ -53,7 +53,7 @@ async fn a_former_leader_drops_the_series_of_deleted_groups_and_topics() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_detail_selects_the_series() {
-    for (detail, of_topic, cuts) in [("full", 21, 8), ("compact", 12, 8), ("node", 0, 0)] {
+    for (detail, of_topic, cuts) in [("full", 22, 11), ("compact", 13, 11), ("node", 0, 0)] {
         let cluster = Cluster::of(1).set("metrics_detail", detail).start().await;
         send_and_consume(&cluster).await;
         let node = &cluster.nodes[0];

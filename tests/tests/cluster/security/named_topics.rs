@@ -1,7 +1,8 @@
 //! Calls that name a consumer group of the caller, and another tenant's topic.
 
 use proto::admin::{
-    GroupProgressRequest, ListHandoversRequest, ReleaseHandoverRequest, ReleaseRolloutRequest,
+    ForgetTopicRequest, GroupProgressRequest, ListHandoversRequest, ReleaseHandoverRequest,
+    ReleaseRolloutRequest,
 };
 use proto::remoting::Frame;
 use serde_json::json;
@@ -44,8 +45,11 @@ async fn a_right_on_the_consumer_group_does_not_reach_a_foreign_topic() {
         let release = ReleaseHandoverRequest { group: "billing".into(), topic: topic.into() };
         let release_rollout =
             ReleaseRolloutRequest { group: "billing".into(), topic: topic.into() };
+        let forget =
+            ForgetTopicRequest { group: "billing".into(), topic: topic.into(), dry_run: true };
 
         let failures = [
+            admin.forget_topic(forget).await.err(),
             admin.group_progress(progress).await.err(),
             admin.list_handovers(list).await.err(),
             admin.release_handover(release).await.err(),

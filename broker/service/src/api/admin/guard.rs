@@ -85,7 +85,8 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 26] = [
+    const GUARDED: [&str; 27] = [
+        "/raftmq.admin.v1.Admin/ForgetTopic",
         "/raftmq.admin.v1.Admin/SkipRetries",
         "/raftmq.admin.v1.Admin/ReleaseHandover",
         "/raftmq.admin.v1.Admin/ReleaseRollout",

@@ -6,6 +6,7 @@ mod connections;
 mod groups;
 pub mod guard;
 mod handovers;
+mod holds;
 mod lite;
 pub mod local;
 mod lost_messages;

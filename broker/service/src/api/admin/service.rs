@@ -13,20 +13,21 @@ use proto::admin::{
     ClusterStatusResponse, DescribeClientsRequest, DescribeClientsResponse,
     DescribeReplicasRequest, DescribeReplicasResponse, DescribeTopicRequest, DescribeTopicResponse,
     DigestRequest, DigestResponse, DrainRequest, DrainResponse, Error as WireError,
-    GetConfigRequest, GetConfigResponse, GetTrafficRequest, GetTrafficResponse,
-    GroupProgressRequest, GroupProgressResponse, ImportMessagesRequest, ImportMessagesResponse,
-    ListAttributesRequest, ListAttributesResponse, ListConnectionsRequest, ListConnectionsResponse,
-    ListGroupOptionsRequest, ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse,
-    ListHandoversRequest, ListHandoversResponse, ListInFlightRequest, ListInFlightResponse,
-    ListLiteTopicsRequest, ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse,
-    ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse,
-    ListSpecsRequest, ListSpecsResponse, ListStatsRequest, ListStatsResponse,
-    ListSubscriptionsRequest, ListSubscriptionsResponse, ListTimersRequest, ListTimersResponse,
-    ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
-    MakeSnapshotRequest, MakeSnapshotResponse, PreviewDeletionRequest, PreviewDeletionResponse,
-    PreviewRetentionRequest, PreviewRetentionResponse, PurgeMessagesRequest, PurgeMessagesResponse,
-    PutAttributesRequest, PutAttributesResponse, PutGroupOptionsRequest, PutGroupOptionsResponse,
-    PutGroupRequest, PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
+    ForgetTopicRequest, ForgetTopicResponse, GetConfigRequest, GetConfigResponse,
+    GetTrafficRequest, GetTrafficResponse, GroupProgressRequest, GroupProgressResponse,
+    ImportMessagesRequest, ImportMessagesResponse, ListAttributesRequest, ListAttributesResponse,
+    ListConnectionsRequest, ListConnectionsResponse, ListGroupOptionsRequest,
+    ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse, ListHandoversRequest,
+    ListHandoversResponse, ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest,
+    ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest,
+    ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse, ListSpecsRequest,
+    ListSpecsResponse, ListStatsRequest, ListStatsResponse, ListSubscriptionsRequest,
+    ListSubscriptionsResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
+    ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
+    MakeSnapshotResponse, PreviewDeletionRequest, PreviewDeletionResponse, PreviewRetentionRequest,
+    PreviewRetentionResponse, PurgeMessagesRequest, PurgeMessagesResponse, PutAttributesRequest,
+    PutAttributesResponse, PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest,
+    PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
     QueryMessagesResponse, QueryTracesRequest, QueryTracesResponse, RaftStatusRequest,
     RaftStatusResponse, ReadPendingRequest, ReadPendingResponse, RedriveDeadLettersRequest,
     RedriveDeadLettersResponse, ReleaseHandoverRequest, ReleaseHandoverResponse,
@@ -46,7 +47,7 @@ use tonic::{Request, Response, Status};
 use super::local::{LocalAdmin, deadline, to_wire_error};
 use super::respond::respond;
 use super::topics::{describe, placement_to, spec_of, topic_info};
-use super::{changes, connections, lite, membership, monitoring, node, queues, stats};
+use super::{changes, connections, holds, lite, membership, monitoring, node, queues, stats};
 use super::{
     groups, handovers, messages, queries, retries, rollouts, specs, subscriptions, tier, traces,
 };
@@ -148,6 +149,14 @@ impl Admin for LocalAdmin {
         self.leading()?;
         let released = rollouts::release(&self.broker, request.into_inner()).await;
         respond!(ReleaseRolloutResponse, released)
+    }
+
+    async fn forget_topic(
+        &self,
+        request: Request<ForgetTopicRequest>,
+    ) -> Result<Response<ForgetTopicResponse>, Status> {
+        self.leading()?;
+        respond!(ForgetTopicResponse, holds::forget_topic(&self.broker, request.into_inner()).await)
     }
 
     async fn skip_retries(

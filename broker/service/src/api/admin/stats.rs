@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use gateway_core::run_blocking;
 use proto::admin::{
-    GroupStats, ListStatsRequest, ListStatsResponse, QueueHolder, TopicLag, TopicStats,
+    GroupStats, ListStatsRequest, ListStatsResponse, QueueHolder, SendRefusal, TopicLag, TopicStats,
 };
 use proto::lite::is_lite;
 use proto::{ConsumerGroup, Queue, QueueOffset, Topic, remoting};
 use tokio::sync::Semaphore;
 
+use super::holds;
 use super::local::deadline;
 use crate::machine::{DEAD_LETTER_QUEUE, Series, State, dead_letter_topic};
 use crate::operations::tier;
@@ -58,11 +59,22 @@ fn collect(broker: &Broker, request: &ListStatsRequest) -> Result<ListStatsRespo
             (None, Some(topic)) => broker.view.read(|state| groups_of(state, topic)),
             (None, None) => all_groups(broker),
         };
+        let is_one_group = group.is_some() && topic.is_none();
+        let mut held = (!is_one_group).then(|| holds::by_group(broker, topic.as_ref()));
         for name in groups {
-            let stats = group_stats(broker, &name, topic.as_ref(), group.is_some())?;
+            let mut stats = group_stats(broker, &name, topic.as_ref(), group.is_some())?;
+            stats.holds = match &mut held {
+                Some(held) => held.remove(&name).unwrap_or_default(),
+                None => holds::of_group(broker, &name, &stats),
+            };
             response
                 .groups
                 .extend(Some(stats).filter(|stats| topic.is_none() || !stats.topics.is_empty()));
+        }
+
+        if group.is_none() && topic.is_none() {
+            let refused = broker.replica.refusals.topics();
+            response.refused_topics = refused.iter().map(Topic::to_string).collect();
         }
     }
     if request.with_history {
@@ -95,12 +107,15 @@ fn topic_stats(broker: &Broker, topic: &Topic) -> TopicStats {
     let retention_ms = broker.view.retention(topic).ms;
     let retained = broker.view.retained_of(topic);
     let (sent, time) = broker.replica.metrics.rates().last_minute(&Series::Sent(topic.clone()));
+    let refusal = broker.replica.refusals.of(topic);
     let mut stats = TopicStats {
         topic: topic.to_string(),
         broker_name: broker.name().to_string(),
         bytes: retained.bytes,
         messages: retained.references,
         retention_ms: retention_time(&broker.replica.tunables().retention, topic, retention_ms),
+        holds: holds::of_topic(broker, topic),
+        refusal: refusal.map(|reason| SendRefusal { reason: reason.to_string() }),
         ..Default::default()
     };
     if broker.tier.is_some() || broker.view.is_tiered(topic, stats.retention_ms) {
@@ -150,6 +165,11 @@ fn group_stats(
         stats.dead_letters = held.end.0 - held.start.0;
         stats.pending_dead_letters = view.read(|state| state.pending_dead_letters(&letters));
     }
+    stats.expired_unread = view.read(|state| {
+        let lost = state.expired_unread_of(group).into_iter();
+        let lost = lost.filter(|(topic, _)| only.is_none_or(|only| only == *topic));
+        lost.map(|(topic, count)| (topic.to_string(), count)).collect()
+    });
     stats.rollouts = broker.rollouts.statuses(group);
     stats.diagnosis = in_detail.then(|| broker.diagnose(group, only)).transpose()?;
     let unordered = broker.unordered_fifo_topics(group).into_iter();

@@ -42,6 +42,7 @@ impl Broker {
             self.add_lags(&groups, &mut stats, &mut more)?;
             self.add_rollouts(&mut more);
             self.add_handovers(&mut more);
+            self.add_retention(&mut more);
             self.add_dead_letters(&groups, &mut stats, &mut more);
             self.add_topics(&mut stats, &mut more);
         }
@@ -128,6 +129,22 @@ impl Broker {
         more.omitted.insert("blocked_handover", omitted);
     }
 
+    fn add_retention(&self, more: &mut TypeStats) {
+        for hold in self.retention.holds() {
+            let names = (hold.group, hold.topic);
+            if let Some(time) = hold.last_active {
+                more.holders_last_active.insert(names.clone(), time.0 / 1000);
+            }
+            more.held_bytes.insert(names, hold.bytes);
+        }
+        more.omitted.insert("held", keep_largest(&mut more.held_bytes, |bytes| *bytes));
+        more.holders_last_active.retain(|names, _| more.held_bytes.contains_key(names));
+
+        more.refused_topics
+            .extend(self.replica.refusals.topics().into_iter().map(|topic| (topic, 1)));
+        more.omitted.insert("refused_topics", keep_largest(&mut more.refused_topics, |_| 1));
+    }
+
     fn add_dead_letters(
         &self,
         groups: &[ConsumerGroup],
@@ -157,12 +174,17 @@ impl Broker {
                 let count = self.view.read(|state| state.lite_topic_count(&topic));
                 more.lite_topics.insert(topic.clone(), count as u64);
             }
+            let stored = self.view.read(|state| state.stored_bytes(&topic));
+            if stored > 0 {
+                more.stored_bytes.insert(topic.clone(), stored);
+            }
             let waiting = self.view.timers_pending_of(&topic);
             if waiting > 0 {
                 stats.timing_messages.insert(topic, waiting);
             }
         }
         more.omitted.insert("lite_topics", keep_largest(&mut more.lite_topics, |count| *count));
+        more.omitted.insert("stored_bytes", keep_largest(&mut more.stored_bytes, |bytes| *bytes));
     }
 
     /// Ms since the first message of a range entered its queue; 0 for an empty range.

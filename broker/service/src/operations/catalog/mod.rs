@@ -12,7 +12,6 @@ pub mod topics;
 
 pub(crate) use find_topic::AUTO_CREATED_VERSION;
 pub(crate) use groups::GroupSpec;
-pub(crate) use options::encode_options;
 pub use routes::member;
 pub(crate) use routes::route;
 pub(crate) use specs::PutSpec;

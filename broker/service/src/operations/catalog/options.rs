@@ -9,6 +9,7 @@ use proto::classic::push::Content;
 use proto::{ConsumerGroup, Queue, QueueId, Topic, remoting};
 
 use super::CatalogOps;
+use crate::machine::base::level;
 use crate::machine::{Command, OPTIONS_BYTES, PutGroupOptions};
 use crate::replica::Error;
 use crate::settings::RequestMode;
@@ -25,8 +26,23 @@ impl CatalogOps {
             .read(|state| state.catalog.options_of_topic(topic).cloned())
             .unwrap_or_default();
         let new = old.clone().changed(changes);
+        self.check_expire_unread(new.expire_unread())?;
 
         (new != old).then(|| encode_options(&new)).transpose()
+    }
+
+    pub(crate) fn encode_group_options(&self, options: &GroupOptions) -> Result<Bytes, Error> {
+        self.check_expire_unread(options.expire_unread)?;
+        encode_options(options)
+    }
+
+    /// A replica of a lower feature level does not know the option.
+    fn check_expire_unread(&self, is_set: bool) -> Result<(), Error> {
+        if is_set && self.view.level() < level::EXPIRE_UNREAD {
+            let why = "needs feature level 12; upgrade all replicas of the broker group first";
+            return Err(Error::BadSetting { field: "expire_unread", why });
+        }
+        Ok(())
     }
 
     pub(crate) async fn put_group_options(
@@ -35,8 +51,10 @@ impl CatalogOps {
         deadline: Instant,
     ) -> Result<(), Error> {
         self.replica.leading()?;
-        let put =
-            PutGroupOptions { group: options.group.parse()?, options: encode_options(options)? };
+        let put = PutGroupOptions {
+            group: options.group.parse()?,
+            options: self.encode_group_options(options)?,
+        };
         self.replica.propose(&Command::PutGroupOptions(put), deadline).await?;
         tracing::info!(?options, "consumer group options set");
         Ok(())
@@ -112,7 +130,7 @@ impl CatalogOps {
     }
 }
 
-pub(crate) fn encode_options(options: &impl prost::Message) -> Result<Bytes, Error> {
+fn encode_options(options: &impl prost::Message) -> Result<Bytes, Error> {
     if options.encoded_len() > OPTIONS_BYTES {
         return Err(Error::BadSetting { field: "options", why: "must be at most 16 KiB" });
     }

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{admin::metadata::rocketmq_metadata::MAX_RETRIES, yaml::Node};
 
-const KEYS: [&str; 9] = [
+const KEYS: [&str; 10] = [
     "enabled",
     "ordered",
     "retries",
@@ -22,6 +22,7 @@ const KEYS: [&str; 9] = [
     "broadcast",
     "retry_queue",
     "notify_members",
+    "expire_unread",
     "request_modes",
     "attributes",
 ];
@@ -45,6 +46,7 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<GroupSpec> {
         broadcast_disabled: disabled("broadcast")?,
         retries_disabled: disabled("retry_queue")?,
         notify_disabled: disabled("notify_members")?,
+        expire_unread: optional(node, "expire_unread", flag)?,
         request_modes: table(node, "request_modes")?,
         ..Default::default()
     };

@@ -34,12 +34,13 @@ const TOPIC_KEYS: [&str; 9] = [
     "brokers",
 ];
 /// These stand in the topic's entry, or in that of one of its broker groups.
-const HOST_KEYS: [&str; 9] = [
+const HOST_KEYS: [&str; 10] = [
     "queues",
     "read_queues",
     "permission",
     "local_time",
     "trace",
+    "expire_unread",
     "order",
     "order_conf",
     "sys_flag",
@@ -153,6 +154,7 @@ fn host(node: &Node, usual: &TopicHost) -> Result<TopicHost> {
     let options = host.options.get_or_insert_default();
     options.local_time_ms = optional(node, "local_time", duration)?.or(options.local_time_ms);
     options.trace = optional(node, "trace", flag)?.or(options.trace);
+    options.expire_unread = optional(node, "expire_unread", flag)?.or(options.expire_unread);
     options.order = optional(node, "order", flag)?.or(options.order);
     options.sys_flag = optional(node, "sys_flag", number)?.or(options.sys_flag);
     options.multi_tag = optional(node, "multi_tag", flag)?.or(options.multi_tag);

@@ -89,7 +89,8 @@ pub(in crate::admin) fn topic_changes(spec: &admin::TopicSpec) -> Vec<Change> {
 }
 
 pub(in crate::admin) fn group_changes(spec: &admin::GroupSpec) -> Vec<Change> {
-    let flags = [spec.broadcast_disabled, spec.retries_disabled, spec.notify_disabled];
+    let flags =
+        [spec.broadcast_disabled, spec.retries_disabled, spec.notify_disabled, spec.expire_unread];
     let has_options = flags.iter().any(Option::is_some)
         || spec.informational.is_some()
         || !spec.request_modes.is_empty();

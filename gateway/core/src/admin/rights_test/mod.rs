@@ -24,6 +24,7 @@ const CHANGES: &[&str] = &[
     "Change",
     "ChangeMembership",
     "Drain",
+    "ForgetTopic",
     "ImportMessages",
     "MakeSnapshot",
     "PurgeMessages",

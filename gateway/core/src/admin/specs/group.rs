@@ -6,7 +6,7 @@ use proto::{
     spec::{Catalog, StoredGroup, differences, group_settings},
 };
 
-use super::write::{Mode, Write};
+use super::write::{Mode, Write, require_expire_unread};
 use crate::{
     Caller,
     admin::{AdminFanout, fanout::rejected, settings::next_version},
@@ -31,6 +31,9 @@ impl AdminFanout {
         {
             match catalog {
                 Ok(catalog) => {
+                    if change.expire_unread() {
+                        require_expire_unread(&broker, catalog.feature_level)?;
+                    }
                     merged.merge(&catalog);
                     catalogs.push((broker, catalog));
                 }

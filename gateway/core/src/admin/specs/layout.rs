@@ -23,6 +23,8 @@ pub(super) struct Layout {
     /// The counts after the change.
     pub(super) hosts: Hosts,
     pub(super) accepts: Vec<i32>,
+    /// The feature level of each of `groups`.
+    pub(super) levels: Vec<(BrokerName, u32)>,
     /// Changes of the options, by host.
     options: BTreeMap<BrokerName, TopicOptions>,
 }
@@ -37,7 +39,9 @@ impl Layout {
     ) -> Self {
         let mut stored = StoredTopic::default();
         let mut groups = BTreeSet::new();
+        let mut levels = Vec::new();
         for (name, catalog) in catalogs {
+            levels.push((name.clone(), catalog.feature_level));
             catalog.topics.get(topic.as_str()).into_iter().for_each(|entry| stored.merge(entry));
             groups.insert(name);
         }
@@ -62,7 +66,7 @@ impl Layout {
                 hosts.0.insert(name.clone(), counts.unwrap_or(Counts::plain(*queues, permission)));
             }
         }
-        Self { stored, groups, hosts, accepts, options: BTreeMap::new() }
+        Self { stored, groups, hosts, accepts, levels, options: BTreeMap::new() }
     }
 
     /// Applies the settings of `host` to these broker groups, and adds those that are new.
@@ -84,12 +88,14 @@ impl Layout {
         }
     }
 
-    /// Gives new hosts the local time and the tracing of the others, unless the change names them.
+    /// Gives new hosts the local time, the tracing and `expire_unread` of the others, unless the change
+    /// names them.
     pub(super) fn share_options(&mut self, new: &[BrokerName]) {
         let stored = || self.stored.queues.values().filter_map(|host| host.options.as_ref());
         let local_time_ms = stored().find_map(|options| options.local_time_ms);
         let trace = stored().find_map(|options| options.trace);
-        if local_time_ms.is_none() && trace.is_none() {
+        let expire_unread = stored().find_map(|options| options.expire_unread);
+        if local_time_ms.is_none() && trace.is_none() && expire_unread.is_none() {
             return;
         }
 
@@ -97,6 +103,7 @@ impl Layout {
             let options = self.options.entry(name.clone()).or_default();
             options.local_time_ms = options.local_time_ms.or(local_time_ms);
             options.trace = options.trace.or(trace);
+            options.expire_unread = options.expire_unread.or(expire_unread);
         }
     }
 

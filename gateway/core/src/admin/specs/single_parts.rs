@@ -158,6 +158,7 @@ impl AdminFanout {
         change.broadcast_disabled = Some(options.broadcast_disabled);
         change.retries_disabled = Some(options.retries_disabled);
         change.notify_disabled = Some(options.notify_disabled);
+        change.expire_unread = Some(options.expire_unread);
         change.informational = Some(options.informational);
         let pulled = options.pull_topics.into_iter().map(|topic| (topic, PULL.to_owned()));
         let popped = options.pop_topics.into_iter().map(|topic| (topic, POP.to_owned()));

@@ -16,7 +16,7 @@ use super::{
     keys::RouteChange,
     layout::Layout,
     order,
-    write::{Mode, Write},
+    write::{Mode, Write, require_expire_unread},
 };
 use crate::{
     Caller, TopicRoute,
@@ -183,6 +183,10 @@ impl AdminFanout {
         names.dedup();
 
         let mut layout = self.layout(caller, topic, before, &names).await?;
+        if change.expires_unread() {
+            let mut levels = layout.levels.iter();
+            levels.try_for_each(|(broker, level)| require_expire_unread(broker, *level))?;
+        }
         edits.iter().for_each(|(chosen, host)| layout.edit(chosen, host));
         layout.share_options(&versions.new_among(&names));
         if order::is_marked(&layout.stored) {

@@ -8,7 +8,7 @@ use proto::{
 
 use crate::{
     Caller,
-    admin::{AdminFanout, calls, merge::Responses},
+    admin::{AdminFanout, calls, fanout::rejected, merge::Responses},
 };
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -21,6 +21,20 @@ pub(super) struct Mode {
     pub(super) hide_unread: bool,
     /// The request modes of the change replace all that the consumer group has.
     pub(super) replaces_request_modes: bool,
+}
+
+/// The feature level from which a broker group knows `expire_unread`.
+const EXPIRE_UNREAD_LEVEL: u32 = 12;
+
+/// A leader that does not know `expire_unread` would drop it, and report success.
+pub(super) fn require_expire_unread(broker: &BrokerName, feature_level: u32) -> Result<(), Error> {
+    if feature_level >= EXPIRE_UNREAD_LEVEL {
+        return Ok(());
+    }
+    Err(rejected(format!(
+        "expire_unread needs feature level {EXPIRE_UNREAD_LEVEL}, but {broker} is at level \
+         {feature_level}; upgrade all its replicas first"
+    )))
 }
 
 /// The parts for one broker group.

@@ -7,7 +7,7 @@ use proto::lite::TopicAttributes;
 use crate::api::admin::{groups, local::deadline, queues, topics::spec_of};
 use crate::machine::{PutGroupSpec, PutTopicSpec, Retention, Versioned};
 use crate::operations::Broker;
-use crate::operations::catalog::{PutSpec, encode_options};
+use crate::operations::catalog::PutSpec;
 use crate::replica::{Error, LiteError};
 
 pub(in crate::api::admin) async fn alter(
@@ -32,7 +32,7 @@ pub fn command(broker: &Broker, parts: SpecParts) -> Result<PutSpec, Error> {
     if parts.group.is_empty() {
         topic_command(broker, parts).map(PutSpec::Topic)
     } else {
-        group_command(parts)
+        group_command(broker, parts)
     }
 }
 
@@ -63,7 +63,7 @@ fn topic_command(broker: &Broker, parts: SpecParts) -> Result<PutTopicSpec, Erro
     Ok(put)
 }
 
-fn group_command(parts: SpecParts) -> Result<PutSpec, Error> {
+fn group_command(broker: &Broker, parts: SpecParts) -> Result<PutSpec, Error> {
     let mut put = PutGroupSpec {
         group: parts.group.parse()?,
         is_copy: parts.is_copy,
@@ -81,7 +81,8 @@ fn group_command(parts: SpecParts) -> Result<PutSpec, Error> {
     if let Some(mut wire) = parts.options {
         wire.group = parts.group;
         wire.deleted = false;
-        put.options = Some(Versioned { version: wire.version, value: encode_options(&wire)? });
+        let value = broker.catalog.encode_group_options(&wire)?;
+        put.options = Some(Versioned { version: wire.version, value });
     }
     let mut wildcard = None;
     if let Some(wire) = parts.attributes {
