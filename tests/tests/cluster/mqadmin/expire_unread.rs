@@ -85,7 +85,7 @@ async fn expire_unread_is_kept_in_spec_and_metadata_files() {
 
     shell.ok("deleteTopic -t orders --yes").await;
     shell.ok("deleteSubGroup -g billing --yes").await;
-    let imported = shell.ok(&format!("importMetadata -f {metadata}")).await;
+    let imported = shell.ok(&format!("importMetadata {metadata}")).await;
     assert_has(&imported, "topic orders: unread messages expire too");
     assert_eq!(settings(&shell).await, [true, true]);
     cluster.finish().await;
