@@ -83,6 +83,9 @@ pub(crate) struct Model {
     pub(crate) groups: BTreeMap<ConsumerGroup, GroupConfig>,
     pub(crate) next: BTreeMap<ProgressKey, u64>,
     pub(crate) held: BTreeMap<(ProgressKey, u64), Held>,
+    /// The deliveries that were still renewable when their block was delivered again. Only old logs
+    /// have them, in which a late renewal gives the block a second holder.
+    pub(crate) left_renewable: BTreeSet<(ProgressKey, u64, u64)>,
     pub(crate) resets: BTreeMap<ProgressKey, Reset>,
     /// Key hash, topic, queue, offset.
     pub(crate) keys: Vec<(u64, Topic, QueueId, QueueOffset)>,

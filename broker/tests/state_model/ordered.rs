@@ -40,6 +40,10 @@ impl Model {
         let mut holders = BTreeMap::new();
         for (((group, topic, queue), offset), held) in &self.held {
             let Some(block) = held.block else { continue };
+            let place = (group.clone(), topic.clone(), *queue);
+            if self.left_renewable.contains(&(place, *offset, held.delivery)) {
+                continue;
+            }
             if (group, topic) == (&c.group, &c.topic) && at.stamp < held.due {
                 let holder = holders.entry((queue, block)).or_insert(&held.client);
                 assert_eq!(*holder, &held.client, "{offset} of {queue:?}, block {block}");
@@ -88,6 +92,9 @@ impl Model {
             let key = (place.clone(), again.offset.0);
             let Some(attempts) = self.may_repeat(at, &place, again, &taken) else { continue };
             let behind = taken.insert(again.block, again.offset.0).is_some();
+            if !behind {
+                self.end_renewals(&place, again.block);
+            }
             if !behind && self.groups[&c.group].max_attempts.max(1) <= attempts {
                 self.move_to_dlq(at, &place, again.offset.0);
                 continue;
@@ -126,6 +133,17 @@ impl Model {
                 let shared =
                     last.filter(|last| self.has_latest_level && last.attempt == 0).cloned();
                 self.held.insert(key, shared.unwrap_or(waits));
+            }
+        }
+    }
+
+    fn end_renewals(&mut self, place: &ProgressKey, block: u64) {
+        for offset in self.block(place, block) {
+            let held = self.held.get_mut(&(place.clone(), offset)).unwrap();
+            if self.has_latest_level {
+                held.auto_renew = false;
+            } else if held.auto_renew {
+                self.left_renewable.insert((place.clone(), offset, held.delivery));
             }
         }
     }

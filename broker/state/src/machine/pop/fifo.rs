@@ -12,7 +12,8 @@ use super::PopApplier;
 use super::fifo_commands::{FifoFresh, FifoPick, FifoRedelivery, PopFifo};
 use super::unordered::{self, Grant, Receiver};
 use crate::machine::base::trace::Kind;
-use crate::machine::base::{self, ApplyContext, Effect, Granted, Outcome};
+use crate::machine::base::{self, ApplyContext, Effect, Granted, Outcome, level};
+use crate::machine::subscriptions::blocks::Block;
 use crate::machine::subscriptions::{Delivery, InFlightKey, Order, Record};
 use crate::store;
 
@@ -132,6 +133,9 @@ impl PopApplier<'_> {
             }
             self.subscriptions.trace_delivery_end(self.core, self.catalog, Kind::TimedOut, &place);
             let behind = taken.insert((pick.queue, again.block), again.offset).is_some();
+            if !behind {
+                self.end_renewals(&place, again.block);
+            }
             if !behind
                 && self.catalog.groups.config(to.group).is_exhausted(ended.counted_attempts())
                 && self.dead_letter_applier().move_to_dlq(
@@ -157,6 +161,24 @@ impl PopApplier<'_> {
         }
         grants.extend(self.deliver_fresh_in_order(at, to, c, pick, &mut taken));
         Ok(grants)
+    }
+
+    /// Stops renewing the expired deliveries of a block that is delivered again. A late renewal would
+    /// revive the former holder's later messages, while the new one processes the first.
+    fn end_renewals(&mut self, place: &InFlightKey, block: u64) {
+        if self.core.level < level::ONE_RENEWER {
+            return;
+        }
+
+        let subscription = self.subscriptions.get(place.group, place.topic);
+        let block = subscription.and_then(|held| held.in_flight.blocks.get(place.queue, block));
+        let delivered: Vec<_> = block.into_iter().flat_map(Block::delivered).collect();
+        for offset in delivered {
+            let place = InFlightKey { offset, ..*place };
+            if self.subscriptions.find(&place).is_some_and(|record| record.delivery.auto_renew) {
+                self.subscriptions.update(&place, |delivery| delivery.auto_renew = false);
+            }
+        }
     }
 
     /// The expired delivery to repeat, if it is next in its block and the block is free.
@@ -425,6 +447,23 @@ mod tests {
         assert_eq!(pops(&mut script, pop("a", Some(7), fresh(3, &[]))), [(2, 1)]);
         script.acks(&[handle(&theirs[0])]);
         assert_eq!(pops(&mut script, pop("a", Some(7), fresh(3, &[]))), [(1, 1), (2, 1)]);
+    }
+
+    /// Logs of level 11 replay as they were applied, with the renewal.
+    #[test]
+    fn a_late_renewal_revives_nothing_behind_what_another_holds() {
+        for (level, revived) in [(level::ONE_RENEWER - 1, 1), (level::ONE_RENEWER, 0)] {
+            let mut script = script(2);
+            script.execute(Command::RaiseLevel(level::RaiseLevel { level }));
+            pops(&mut script, PopFifo { auto_renew: true, ..pop("a", None, fresh(0, &[1, 1])) });
+
+            script.at(60_000);
+            let first = again(&script, &[0], 1);
+            assert_eq!(pops(&mut script, pop("b", None, first)), [(0, 2)]);
+
+            let renewed = script.restarted().at(60_001).execute(script::renew("a", 0, 60_000));
+            assert_eq!(renewed, Outcome::Renewed { count: revived }, "at level {level}");
+        }
     }
 
     #[test]

@@ -40,6 +40,11 @@ impl Block {
         self.messages.last_key_value().map(|(page, mask)| page.last(*mask))
     }
 
+    /// The messages that have been delivered, by deadline.
+    pub(crate) fn delivered(&self) -> impl Iterator<Item = QueueOffset> {
+        self.ends.iter().map(|(_, offset)| *offset)
+    }
+
     /// The offsets, ascending.
     pub(crate) fn messages(&self) -> impl Iterator<Item = QueueOffset> {
         self.messages.iter().flat_map(|(page, mask)| page.offsets(*mask))
