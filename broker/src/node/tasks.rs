@@ -41,6 +41,7 @@ pub(super) fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
         Task::new("timers", timers::task::run(broker.timers.clone())),
         Task::new("agreed limits", retention::agreement::run(broker.retention.clone())),
         Task::listing("retention", retention::task::run(broker.retention.clone())),
+        Task::listing("idle consumer groups", retention::activity::run(broker.retention.clone())),
         Task::listing("rollouts", rollouts::run(broker.clone())),
         Task::listing("traces", traces::task::run(broker.traces.clone())),
         Task::listing("lost traces", traces::task::watch_replicas(broker.traces.clone())),

@@ -12,6 +12,8 @@ pub(crate) enum EvictionCause {
     Disk,
     /// The log or the topic is above its size limit.
     Size,
+    /// The retention time is over. That is an eviction only for messages that are unread.
+    Time,
 }
 
 impl EvictionCause {
@@ -19,6 +21,7 @@ impl EvictionCause {
         match self {
             EvictionCause::Disk => "disk",
             EvictionCause::Size => "size",
+            EvictionCause::Time => "time",
         }
     }
 }
@@ -59,7 +62,7 @@ impl Evictions {
         let this = Evictions::default();
         let help = "Messages deleted before they expired";
         registry.register("evicted_messages", help, this.all.clone());
-        let help = "Evicted messages that a consumer group had not consumed";
+        let help = "Messages deleted before a consumer group had consumed them";
         registry.register("evicted_unread_messages", help, this.unread.clone());
         this
     }

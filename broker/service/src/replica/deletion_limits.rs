@@ -64,6 +64,7 @@ impl LimitsInForce {
             time: time(DeletionLimit::RetentionTime),
             dead_letter_time: time(DeletionLimit::DeadLetterTime),
             bytes: self.get(DeletionLimit::RetentionBytes),
+            expires_unread: self.get(DeletionLimit::ExpireUnread) > 0,
         }
     }
 
@@ -90,9 +91,8 @@ impl LimitsInForce {
 
     /// Shows the value in force in place of this node's `own`.
     pub(super) fn overrule(&self, entry: &mut Entry, own: &LimitValues) {
-        // Only the presence of a URL is agreed on, and each node uses its own.
         if let Some(limit) = DeletionLimit::with_key(entry.key)
-            && limit != DeletionLimit::TierUrl
+            && limit.is_whole_value()
             && let Some(origin) = self.agreed.get(&limit)
             && self.get(limit) != own[&limit]
         {
@@ -162,7 +162,8 @@ impl Replica {
                 continue;
             }
             let Some(known) = group.limits.get(key) else {
-                is_complete = false;
+                is_complete &= limit.if_unknown().is_some();
+                *value = limit.if_unknown().unwrap_or(*value);
                 continue;
             };
             *value = known.value;

@@ -2,8 +2,8 @@
 //!
 //! | threshold | reached by | effect |
 //! |---|---|---|
-//! | `high` | a majority of the voters | the oldest messages are evicted, on all replicas |
-//! | `full` | this node, or enough voters that no majority has space | sends are refused, so that neither the log nor the key-value store runs out of space. If only the leader is full, another voter takes over |
+//! | `high` | a majority of the voters | consumed messages are evicted, on all replicas, and then the largest backlogs are refused |
+//! | `full` | this node, or enough voters that no majority has space | all sends are refused, so that neither the log nor the key-value store runs out of space. If only the leader is full, another voter takes over |
 //!
 //! A minority that is short of space causes no eviction: it falls behind until it has space. A
 //! replica that does not report its disk never counts towards eviction.
@@ -16,6 +16,7 @@ use std::time::Duration;
 use commitlog::Bug;
 use parking_lot::{Mutex, MutexGuard};
 use proto::ErrorChain;
+use proto::units::display_size;
 use raft::NodeId;
 use tokio::sync::Notify;
 
@@ -25,7 +26,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Disk usage thresholds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSettings {
-    /// Percent used above which the oldest messages are evicted.
+    /// Percent used above which consumed messages are evicted.
     pub high: u64,
     /// Percent used at which sends are refused; 100 disables the check.
     pub full: u64,
@@ -241,11 +242,63 @@ impl Disk {
 
     /// Whether a node with such a disk refuses sends.
     pub fn is_full_at(&self, space: Space) -> bool {
+        let full = self.settings.full;
+        let is_low = space.free < self.reserve_when_full();
+        space.total > 0 && is_low && full < 100 && space.used_percent() >= full
+    }
+
+    /// Where the reserve sets the thresholds, they keep the ratio of the percentages.
+    fn reserve_when_full(&self) -> u64 {
         let DiskSettings { high, full, reserve } = self.settings;
-        // Where the reserve sets the thresholds, they keep the ratio of the percentages.
-        let min_free =
-            if high < full && full < 100 { reserve / (100 - high) * (100 - full) } else { reserve };
-        space.total > 0 && space.free < min_free && full < 100 && space.used_percent() >= full
+        if high < full && full < 100 { reserve / (100 - high) * (100 - full) } else { reserve }
+    }
+
+    /// Bytes that can be written until a majority of the voters is full.
+    pub(crate) fn room(&self) -> u64 {
+        let room_of = |space: Space| {
+            let min_free = space.total / 100 * 100_u64.saturating_sub(self.settings.full);
+            space.free.saturating_sub(min_free.min(self.reserve_when_full()))
+        };
+
+        let replicas = self.replicas.lock();
+        let voters = replicas.iter().filter(|replica| replica.voter);
+        let mut rooms: Vec<u64> =
+            voters.map(|replica| replica.space.map_or(u64::MAX, room_of)).collect();
+        rooms.sort_unstable();
+        rooms.get(rooms.len() / 2).copied().unwrap_or_else(|| room_of(self.space()))
+    }
+
+    /// Names the threshold that the disks have passed. If other files take most of the space, it
+    /// says so, because no deletion of messages then helps.
+    pub(crate) fn describe_shortage(&self, log_bytes: u64) -> String {
+        let is_full = self.is_full();
+        let own = self.space();
+        let is_own = if is_full { self.is_full_at(own) } else { self.excess_of(own) > 0 };
+        let reported = self.replicas.lock().clone();
+        let voters = reported.iter().filter(|replica| replica.voter);
+        let fullest = voters.filter_map(|replica| replica.space).min_by_key(|space| space.free);
+        let space = if is_own { own } else { fullest.unwrap_or(own) };
+
+        let whose = if is_own { "the leader" } else { "a replica" };
+        let (state, key, percent) = if is_full {
+            ("full", "log.disk_full", self.settings.full)
+        } else {
+            ("nearly full", "log.disk_high", self.eviction.lock().high)
+        };
+        let mut text = format!(
+            "the disk of {whose} is {state}: {} % is used and {} is free, and {key} is {percent}",
+            space.used_percent(),
+            display_size(space.free),
+        );
+
+        if log_bytes < space.used() / 2 {
+            text += &format!(
+                "; the log takes only {} of it, so remove other files, or raise {key} or lower \
+                 log.disk_reserve on every replica",
+                display_size(log_bytes),
+            );
+        }
+        text
     }
 
     /// Bytes to free until no majority of the voters is short of space. Until the voters are known,
@@ -323,6 +376,25 @@ mod tests {
         assert_eq!((disk.is_full(), disk.excess() / GIB), (true, 5));
         disk.observe(Space { total: 200 * GIB, free: 110 * GIB });
         assert_eq!((disk.is_full(), disk.excess()), (false, 0));
+    }
+
+    #[test]
+    fn the_room_ends_where_all_sends_are_refused() {
+        assert_eq!(seen(100 * GIB, 14 * GIB).room(), 4 * GIB);
+        assert_eq!(seen(100 * GIB, 9 * GIB).room(), 0);
+
+        let disk = seen(100 * GIB, 50 * GIB);
+        let free = [(1, 50), (2, 2), (3, 13)];
+        disk.observe_replicas(free.map(|(node, free)| replica(node, true, free * GIB)).into());
+        assert_eq!(disk.room(), 3 * GIB, "one full replica is a minority");
+    }
+
+    #[test]
+    fn a_shortage_that_other_files_caused_names_the_settings() {
+        let disk = seen(250 * GIB, 10 * GIB);
+        let text = disk.describe_shortage(GIB);
+        assert!(text.contains("96 % is used") && text.contains("raise log.disk_full"), "{text}");
+        assert!(!disk.describe_shortage(230 * GIB).contains("other files"));
     }
 
     #[test]

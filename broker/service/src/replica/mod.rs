@@ -12,6 +12,7 @@ mod message_reader;
 pub mod name_servers;
 pub(crate) mod propose;
 mod reads;
+pub mod refusals;
 mod regions;
 mod response_size;
 mod responses;
@@ -40,7 +41,6 @@ pub(crate) use signals::subscribers::{Pending, Subscriber};
 pub use task::Task;
 pub(crate) use tunables::RetentionSettings;
 pub use view::log::View;
-pub(crate) use view::retention::Head;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -62,6 +62,7 @@ use guards::Switches;
 use incidents::Incidents;
 use name_servers::NameServers;
 use reads::ReplicaReads;
+use refusals::Refusals;
 use tunables::Tunables;
 
 /// Timeout of a lookup. Callers have deadlines of a few seconds.
@@ -143,6 +144,7 @@ pub struct Replica {
     pub readers: Arc<PullWaiters>,
     pub metrics: Arc<Metrics>,
     pub disk: Disk,
+    pub refusals: Refusals,
     pub name_servers: NameServers,
     pub capacity: Arc<Capacity>,
     cold_reads: Arc<Semaphore>,
@@ -174,6 +176,7 @@ impl Replica {
 
         let replica = Self {
             disk: Disk::new(settings.disk),
+            refusals: Refusals::default(),
             name_servers: NameServers::new(effective_config),
             capacity: Capacity::new(
                 settings.long_polls,

@@ -15,6 +15,8 @@ pub struct RetentionSettings {
     pub dead_letter_time: Option<Duration>,
     /// Maximum size of the log, enforced in whole segments; 0 is unlimited.
     pub bytes: u64,
+    /// Whether all topics give up their unread messages.
+    pub expires_unread: bool,
 }
 
 /// The schedule of transaction checks.
@@ -64,6 +66,7 @@ pub(crate) fn tunables(config: &Config) -> Tunables {
             time: unless_zero(config.log.retention_time),
             dead_letter_time: unless_zero(config.log.dead_letter_retention_time),
             bytes: config.log.retention_bytes.0,
+            expires_unread: config.log.expire_unread,
         },
         transactions: TransactionSettings {
             timeout: config.transaction.timeout,

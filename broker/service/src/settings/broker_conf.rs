@@ -202,6 +202,12 @@ impl Translation {
         if let Some(entry) = self.file.take("diskMaxUsedSpaceRatio") {
             let percent = Config::default().log.disk_high.max(entry.parse("a percentage")?);
             self.settings.push(entry.translated("log.disk_high", percent.to_string()));
+
+            // Sends would otherwise be refused below the ratio.
+            let is_own_limit = self.file.get("diskSpaceWarningLevelRatio").is_some();
+            if percent >= Config::default().log.disk_full && percent < 100 && !is_own_limit {
+                self.settings.push(entry.translated("log.disk_full", percent.to_string()));
+            }
         }
         if let Some(entry) = self.flag("cleanFileForciblyEnable", false)? {
             self.settings.push(entry.translated("log.disk_high", "100"));

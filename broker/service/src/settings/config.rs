@@ -125,20 +125,22 @@ gateway_core::declare_settings! {
             "Size of a log segment; more than 8MiB. Fixed when the broker group is created.";
         #[serde(with = "humantime_serde")]
         retention_time: Duration = Duration::from_hours(72),
-            "Retention time of topics without their own. 0s: forever.";
+            "Retention time of topics without their own. Unread messages stay beyond it. 0s: forever.";
         #[serde(with = "humantime_serde")]
         dead_letter_retention_time: Duration = Duration::from_hours(7 * 24),
-            "Retention time of dead letters.";
+            "Retention time of dead letters. Those that were not consumed or redriven stay beyond it.";
         retention_bytes: Size = Size(0),
-            "Maximum size of the log on each replica, in whole segments; the oldest messages are evicted.\n0: unlimited.";
+            "Maximum size of the log on each replica, in whole segments. Consumed messages are evicted,\nand then the topics with the largest backlogs are refused. 0: unlimited.";
         disk_high: u64 = 85,
-            "Percent used of the disks of a majority above which the oldest messages are evicted.\n100: never.";
+            "Percent used of the disks of a majority above which consumed messages are evicted, and\nthen the topics with the largest backlogs are refused. 100: never.";
         disk_full: u64 = 90,
-            "Percent used of the leader's disk, or of a majority's, from which sends get\nTOO_MANY_REQUESTS. 100: only when writes fail.";
+            "Percent used of the leader's disk, or of a majority's, from which all sends get\nTOO_MANY_REQUESTS. 100: only when writes fail.";
         disk_reserve: Size = Size::mib(16 << 10),
             "With this much free space, log.disk_high does not apply. For log.disk_full the amount is\nsmaller, in the ratio of their free percentages, so that eviction comes first.";
         retention_grace: Duration = "1m" => parse_duration,
             "Delay before a retention limit that was lowered deletes messages. Setting it back\nwithin this time loses nothing.";
+        expire_unread: bool = "false" => parse_bool,
+            "Messages expire and are evicted even if nobody has consumed them, as in RocketMQ.";
         retention_paused: bool = "false" => parse_bool,
             "No message expires by time or size, as for reading old messages after a restore. log.disk_high\nstill evicts. Set it on every replica.";
     }
@@ -165,6 +167,10 @@ gateway_core::declare_settings! {
         clients: usize = 100_000, "Clients that can be registered with the leader.";
         rollout_grace: Duration = "5m" => parse_duration,
             "Time without a member after which a consumer group's filter is retired.\nThe messages that only it wants are then skipped.";
+        idle_group_pattern: String = String::new(),
+            "Consumer groups that are deleted after limits.idle_group_time without a member: names separated\nby commas, each of which may end in *. Empty: none.";
+        idle_group_time: Duration = "7days" => parse_duration,
+            "Time without a member after which a consumer group of limits.idle_group_pattern is deleted.";
     }
     guards: GuardConfig {
         reused_offsets: bool = "true" => parse_bool,
@@ -284,9 +290,12 @@ pub(super) const LIVE: &[&str] = &[
     "log.dead_letter_retention_time",
     "log.retention_bytes",
     "log.retention_grace",
+    "log.expire_unread",
     "limits.timers_per_second",
     "limits.invisible_min",
     "limits.rollout_grace",
+    "limits.idle_group_pattern",
+    "limits.idle_group_time",
     "guards.reused_offsets",
     "guards.handovers",
     "guards.rollouts",

@@ -23,6 +23,8 @@ enum Unit {
     Flag,
     /// 1 if the setting is not empty.
     Presence,
+    /// 0 if the setting is empty. Replicas can agree on a text this way, but not order two.
+    Checksum,
 }
 
 /// The values that keep messages longest.
@@ -73,6 +75,7 @@ limits! { |config|
     RetentionBytes: "log.retention_bytes", Bytes, Zero => config.log.retention_bytes.0;
     Grace: "log.retention_grace", Milliseconds, High => millis(config.log.retention_grace);
     Paused: "log.retention_paused", Flag, High => config.log.retention_paused.into();
+    ExpireUnread: "log.expire_unread", Flag, Low => config.log.expire_unread.into();
     DiskHigh: "log.disk_high", Number, High => config.log.disk_high;
     DiskReserve: "log.disk_reserve", Bytes, Low => config.log.disk_reserve.0;
     /// This and the next three decide when a transaction is parked, and its commit is refused.
@@ -82,6 +85,10 @@ limits! { |config|
     CheckMax: "transaction.check_max", Number, High => config.transaction.check_max.into();
     MaxAge: "transaction.max_age", Milliseconds, High => millis(config.transaction.max_age);
     RolloutGrace: "limits.rollout_grace", Milliseconds, High => millis(config.limits.rollout_grace);
+    /// This and the next delete consumer groups, which then hold no messages.
+    IdlePattern: "limits.idle_group_pattern", Checksum, Zero =>
+        checksum(&config.limits.idle_group_pattern);
+    IdleTime: "limits.idle_group_time", Milliseconds, Zero => millis(config.limits.idle_group_time);
     /// It deletes restore points, and the tiered objects that they need.
     BackupKeep: "backup.keep", Milliseconds, High => millis(config.backup.keep);
     /// This and the next decide which topics are offloaded instead of evicted.
@@ -89,7 +96,21 @@ limits! { |config|
     LocalTime: "tier.local_time", Milliseconds, Low => millis(config.tier.local_time);
 }
 
+pub(crate) fn checksum(text: &str) -> u64 {
+    if text.is_empty() { 0 } else { u64::from(crc32fast::hash(text.as_bytes())) + 1 }
+}
+
 impl DeletionLimit {
+    /// The value for a replica or a record of 0.1.5, if that release lacks the limit. It deletes nothing.
+    pub(crate) fn if_unknown(self) -> Option<u64> {
+        matches!(self, Self::ExpireUnread | Self::IdlePattern | Self::IdleTime).then_some(0)
+    }
+
+    /// Whether the number stands for the whole setting, so that it can be shown in its place.
+    pub(crate) fn is_whole_value(self) -> bool {
+        !matches!(self.unit(), Unit::Presence | Unit::Checksum)
+    }
+
     pub(crate) fn with_key(key: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|limit| limit.key() == key)
     }
@@ -115,6 +136,8 @@ impl DeletionLimit {
             Unit::Number => value.to_string(),
             Unit::Flag => (value > 0).to_string(),
             Unit::Presence => if value > 0 { "set" } else { "not set" }.to_owned(),
+            Unit::Checksum if value == 0 => "not set".to_owned(),
+            Unit::Checksum => format!("the text with checksum {value:x}"),
         }
     }
 
@@ -126,6 +149,7 @@ impl DeletionLimit {
             Unit::Number => text.parse().ok(),
             Unit::Flag => text.parse::<bool>().ok().map(u64::from),
             Unit::Presence => Some(u64::from(!text.is_empty())),
+            Unit::Checksum => Some(checksum(text)),
         }
     }
 }

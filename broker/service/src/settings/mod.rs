@@ -15,6 +15,7 @@ mod effective;
 mod error;
 pub(crate) mod fault;
 mod garbled_dir;
+pub(crate) mod group_pattern;
 mod load;
 pub(crate) mod name_servers;
 mod parse;

@@ -5,6 +5,7 @@ use std::{net::SocketAddr, time::Duration};
 use gateway_core::server_config;
 use proto::{BrokerName, address::check_address, limits::AUTO_RENEW_INVISIBLE};
 
+use super::group_pattern::GroupPattern;
 use super::{Config, ConfigError, Size};
 use crate::machine::base::level::FLOOR;
 
@@ -316,6 +317,17 @@ impl Config {
         if bytes > 0 && bytes < SEGMENTS_MIN.saturating_mul(log.segment_size.0) {
             let why = format!("must be at least {SEGMENTS_MIN} files of log.segment_size");
             return Err(invalid("log.retention_bytes", &log.retention_bytes.to_string(), why));
+        }
+
+        let limits = &self.limits;
+        if let Some(item) = GroupPattern(&limits.idle_group_pattern).invalid_item() {
+            let why = format!("{item} is not a consumer group's name, or its beginning and then *");
+            return Err(invalid("limits.idle_group_pattern", &limits.idle_group_pattern, why));
+        }
+        if limits.idle_group_time < Duration::from_secs(1) {
+            let why = "must be at least 1s; an empty limits.idle_group_pattern deletes nothing";
+            let value = format!("{:?}", limits.idle_group_time);
+            return Err(invalid("limits.idle_group_time", &value, why.to_owned()));
         }
         Ok(())
     }

@@ -85,7 +85,10 @@ pub use queues::keys::retained::LiveRefs;
 pub use queues::keys::retry::Retry;
 pub use queues::keys::send_key::SendKey;
 pub use replay::{CloseQueues, PutFilters, RecordDeletion, RetireTopic};
-pub use retention::commands::{Expire, Reference, ReleaseSegments, Relocate, RelocatedMessage};
+pub use retention::commands::{
+    Expire, ExpireUnread, ForgetTopic, KeepUnread, MAX_LISTED_GROUPS, RecordActivity, Reference,
+    ReleaseSegments, Relocate, RelocatedMessage,
+};
 pub use state::replicated::State;
 pub use subscriptions::DuePosition;
 pub use subscriptions::commands::{
@@ -109,5 +112,7 @@ pub use views::lite::{LiteAvailability, LiteTopicStats};
 pub use views::offsets::{Backlog, Consumption};
 pub use views::placement::HandoverMark;
 pub use views::retention::{ExpiryBounds, MessageLocation, ReferenceCursor, RetentionStats};
+pub use views::segments::Segment;
 pub use views::timers::{PendingTimer, TimerPage};
 pub use views::transactions::{Sender, Transaction, Unresolved};
+pub use views::waiters::Waiter;

@@ -83,6 +83,10 @@ prefixes! {
     ROLLOUT_FILTERS = 0x54, "rollout-filters";
     SET_ASIDE = 0x55, "set-aside";
     MISSED_DELETION = 0x56, "missed-deletion";
+    KEPT_UNREAD = 0x57, "kept-unread";
+    LAST_ACTIVE = 0x58, "last-active";
+    EXPIRED_UNREAD = 0x59, "expired-unread";
+    FORGOTTEN = 0x5a, "forgotten";
     LEVEL = 0x5f, "level";
     TIER = 0x60, "tier";
     TIERED_TOPIC = 0x61, "tiered-topic";

@@ -62,6 +62,7 @@ fn subscriptions_of(state: &State, topic: &Topic) -> Vec<Subscription> {
             group: group.to_string(),
             since_ms: state.subscribed_since(&group, topic).unwrap_or_default().0,
             has_consumed: Some(state.has_consumed(&group, topic)),
+            has_position: state.has_position(&group, topic),
             ..Default::default()
         };
         subscriptions.push(wire);
@@ -94,6 +95,7 @@ pub(super) async fn add_subscriptions(
     deadline: Instant,
 ) -> Result<(), Error> {
     let mut subscriptions = Vec::with_capacity(request.subscriptions.len());
+    let mut with_position = Vec::new();
 
     for wire in &request.subscriptions {
         let group = wire.group.parse()?;
@@ -106,8 +108,14 @@ pub(super) async fn add_subscriptions(
                 && state.catalog.tombstones.of_group(&subscription.group) > wire.since_ms
         });
         if wire.known_deletion.is_none() || !is_deleted {
+            with_position.extend(wire.has_position.then(|| subscription.clone()));
             subscriptions.push(subscription);
         }
     }
-    broker.catalog.add_subscriptions(subscriptions, deadline).await
+
+    broker.catalog.add_subscriptions(subscriptions, deadline).await?;
+    with_position.retain(|Subscribe { group, .. }| {
+        !broker.view().read(|state| state.catalog.is_deleted_group(group))
+    });
+    broker.catalog.keep_unread(with_position, deadline).await
 }

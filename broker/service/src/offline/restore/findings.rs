@@ -10,6 +10,7 @@ use raft::LogOffset;
 use raftmq_backup::format_time;
 
 use crate::machine::{Reference, ReferenceCursor, State, timers};
+use crate::operations::retention::protection::Protection;
 use crate::operations::retention_time;
 use crate::replica::tunables::tunables;
 use crate::settings::EffectiveConfig;
@@ -121,9 +122,11 @@ pub(super) fn expiring_messages(
         let name = topic.name();
         let Some(ms) = retention_time(&settings, name, topic.retention().ms) else { continue };
         let since = Timestamp(now.plus(CATCH_UP_TIME).0.saturating_sub(ms));
+        let protection = Protection::configured(state, name, settings.expires_unread);
         let mut ends = Vec::new();
         for queue in topic.queues_from(QueueId(0)) {
-            ends.extend(state.older_than(name, queue, since, u64::MAX)?.map(|end| (queue, end)));
+            let old = state.older_than(name, queue, since, u64::MAX)?;
+            ends.extend(old.map(|end| (queue, end.min(protection.expiry_end(state, name, queue)))));
         }
         if let count @ 1.. = state.most_unread(name, &ends) {
             lines.push(format!(

@@ -31,7 +31,7 @@ use crate::operations::offsets::OffsetOps;
 use crate::operations::pull::{ConsumerFeatures, PullOps};
 use crate::operations::queries::QueryOps;
 use crate::operations::quotas::QuotaOps;
-use crate::operations::retention::{RetentionOps, relocate::DenseSegment};
+use crate::operations::retention::RetentionOps;
 use crate::operations::rollouts::RolloutOps;
 use crate::operations::send::{self, SendOps};
 use crate::operations::tier::TierOps;
@@ -134,13 +134,8 @@ impl Broker {
                 dead_letters: dead_letters.clone(),
             },
         ));
-        let retention = Arc::new(RetentionOps {
-            replica: replica.clone(),
-            messages: messages.clone(),
-            dense_segment: DenseSegment::default(),
-            view: view.clone(),
-            clients: clients.clone(),
-        });
+        let retention =
+            Arc::new(RetentionOps::new(replica.clone(), messages.clone(), clients.clone()));
         let queries = Arc::new(QueryOps {
             replica: replica.clone(),
             view: view.clone(),

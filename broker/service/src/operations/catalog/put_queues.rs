@@ -5,9 +5,10 @@ use std::time::Instant;
 use proto::{Topic, admin::TopicOptions, queues};
 
 use super::{CatalogOps, topics::TopicSpec};
+use crate::machine::base::level::KEEP_UNREAD;
 use crate::machine::{
-    AddSubscriptions, Command, Outcome, PutQueues, PutTopic, PutTopicOptions, QueueCounts,
-    Subscribe, TopicConfig, writable_hosts,
+    AddSubscriptions, Command, KeepUnread, Outcome, PutQueues, PutTopic, PutTopicOptions,
+    QueueCounts, Subscribe, TopicConfig, writable_hosts,
 };
 use crate::replica::{Error, unexpected};
 
@@ -108,6 +109,26 @@ impl CatalogOps {
         }
         let add = Command::AddSubscriptions(AddSubscriptions(subscriptions));
         self.replica.submit(add.encode(), deadline).await.map(drop)
+    }
+
+    /// Makes consumer groups wait for the messages of topics in which they have no offset here.
+    pub(crate) async fn keep_unread(
+        &self,
+        mut subscriptions: Vec<Subscribe>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let level = self.view.read(|state| {
+            subscriptions.retain(|Subscribe { group, topic, .. }| {
+                state.topic(topic).is_some() && !state.has_position(group, topic)
+            });
+            state.level()
+        });
+        if subscriptions.is_empty() || level < KEEP_UNREAD {
+            return Ok(());
+        }
+
+        let keep = Command::KeepUnread(KeepUnread(AddSubscriptions(subscriptions)));
+        self.replica.administer(&keep, deadline).await
     }
 }
 

@@ -1,5 +1,5 @@
 //! Shares this broker group's subscriptions with the other broker groups of a topic, so that lag,
-//! starting offsets and topic removal there account for those consumer groups.
+//! starting offsets, retention and topic removal there account for those consumer groups.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -30,6 +30,7 @@ struct Notice {
     group: ConsumerGroup,
     /// As in [`Subscription`].
     known_deletion: u64,
+    has_position: bool,
 }
 
 /// Runs until dropped, and works while this node leads. Each notice is sent once: sending it again
@@ -79,12 +80,14 @@ fn notices(view: &View, own: &BrokerName) -> BTreeMap<Notice, Timestamp> {
             let since = subscription.since.unwrap_or_default();
             let known_deletion = state.catalog.tombstones.of_group(group);
 
+            let has_position = state.has_position(group, topic.name());
             let others = topic.config().placement.iter().filter(|(host, _)| host != own);
             let notice = |host: &BrokerName| Notice {
                 host: host.clone(),
                 topic: topic.name().clone(),
                 group: group.clone(),
                 known_deletion,
+                has_position,
             };
             Vec::from_iter(others.map(|(host, _)| (notice(host), since)))
         },
@@ -105,6 +108,7 @@ async fn send(admin: &impl Admin, notices: &[(Notice, Timestamp)]) -> Vec<Notice
                 group: notice.group.to_string(),
                 known_deletion: Some(notice.known_deletion),
                 since_ms: since.0,
+                has_position: notice.has_position,
                 ..Default::default()
             };
             add.subscriptions.push(wire);

@@ -26,6 +26,8 @@ struct Tables {
     /// The last client that got each lock, unless it has released it.
     last_lockers: HashMap<(ConsumerGroup, Queue), ClientId>,
     max_attempts: HashMap<ConsumerGroup, u32>,
+    /// The consumer groups that have announced a member since this was last taken.
+    announced: HashSet<ConsumerGroup>,
 }
 
 /// The clients that have pulled each topic. One that has stopped may return with its offsets.
@@ -128,6 +130,18 @@ impl ConsumerActivity {
 
     pub(crate) fn max_attempts(&self, group: &ConsumerGroup) -> Option<u32> {
         self.lock().max_attempts.get(group).copied()
+    }
+
+    /// Notes a member, which may be gone before anyone looks at the connected ones.
+    pub(crate) fn note_member(&self, group: ConsumerGroup) {
+        let announced = &mut self.lock().announced;
+        if announced.len() < MAX_ENTRIES {
+            announced.insert(group);
+        }
+    }
+
+    pub(crate) fn take_announced(&self) -> HashSet<ConsumerGroup> {
+        std::mem::take(&mut self.lock().announced)
     }
 
     pub(super) fn retain(&self, names: &Names) {

@@ -30,6 +30,9 @@ impl ClientOps {
     pub(crate) fn announce_classic(&self, announce: Announce) -> Option<Vec<u64>> {
         for client in &announce.clients {
             for member in &client.consumers {
+                if let Ok(group) = member.group.parse() {
+                    self.activity.note_member(group);
+                }
                 for to in &member.subscriptions {
                     if let (Ok(id), Ok(group), Ok(topic)) =
                         (client.reply_address.parse(), member.group.parse(), to.topic.parse())

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use proto::v2::ClientType;
 use proto::{ClientId, ConsumerGroup, Topic, tag_hash};
 
-use super::ClientOps;
 use super::classic_registry::process;
+use super::{ClientOps, broadcasts};
 
 impl ClientOps {
     pub(crate) fn member_ids(&self, group: &ConsumerGroup) -> BTreeSet<ClientId> {
@@ -21,6 +21,17 @@ impl ClientOps {
     /// The member with the hash that a `Reader` has for it.
     pub(crate) fn member_by_hash(&self, group: &ConsumerGroup, hash: u64) -> Option<ClientId> {
         self.member_ids(group).into_iter().find(|id| tag_hash(id.as_str()) == hash)
+    }
+
+    /// Whether a connected member subscribes to the topic, and does not broadcast.
+    pub(crate) fn has_subscriber(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+        let has_classic = self.classic.members(group.as_str()).iter().any(|member| {
+            member.subscription(topic.as_str()).is_some() && !broadcasts(member.consumer())
+        });
+
+        let registry = self.registry();
+        let mut connected = registry.members(group).filter(|(id, _)| !registry.is_disconnected(id));
+        has_classic || connected.any(|(_, client)| client.topics.contains_key(topic))
     }
 
     /// Whether a member subscribes to the topic, or is a pull consumer, which need not subscribe.

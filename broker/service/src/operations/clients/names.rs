@@ -21,6 +21,10 @@ impl Names {
         self.groups.contains(group)
     }
 
+    pub(crate) fn into_groups(self) -> HashSet<ConsumerGroup> {
+        self.groups
+    }
+
     pub(crate) fn has_both(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
         self.has_group(group) && self.has_topic(topic)
     }

@@ -116,7 +116,10 @@ async fn values_of(ops: &RetentionOps, voter: NodeId) -> LimitValues {
         return LimitValues::new();
     };
 
-    let value = |limit: &DeletionLimit| Some((*limit, *reported.get(limit.key())?));
+    let value = |limit: &DeletionLimit| {
+        let unknown = limit.if_unknown().filter(|_| !reported.is_empty());
+        Some((*limit, reported.get(limit.key()).copied().or(unknown)?))
+    };
     DeletionLimit::ALL.iter().filter_map(value).collect()
 }
 

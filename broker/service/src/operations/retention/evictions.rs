@@ -1,4 +1,4 @@
-//! Counts and logs the messages that are deleted before they expire.
+//! Counts and logs the messages that are deleted early or unread.
 
 use std::collections::BTreeMap;
 
@@ -8,22 +8,24 @@ use tracing::warn;
 use super::RetentionOps;
 use crate::monitoring::EvictionCause;
 
-/// The messages that an eviction deletes from one topic.
+/// The messages that a limit deletes from one topic.
 #[derive(Debug, Default)]
 pub(crate) struct Eviction {
     messages: u64,
-    unread: BTreeMap<ConsumerGroup, u64>,
+    pub(super) unread: BTreeMap<ConsumerGroup, u64>,
 }
 
 impl Eviction {
-    /// Counts the messages below an offset in each queue. Call it before they are deleted.
-    pub(crate) fn of(ops: &RetentionOps, topic: &Topic, ends: &[(QueueId, QueueOffset)]) -> Self {
+    /// Counts the messages below an offset of a queue. Call it before they are deleted.
+    pub(crate) fn of(ops: &RetentionOps, topic: &Topic, queue: QueueId, end: QueueOffset) -> Self {
         ops.view.read(|state| {
-            let messages = ends.iter().filter_map(|(queue, end)| {
-                let held = state.topic(topic)?.offsets(*queue)?;
-                held.end.min(*end).0.checked_sub(held.start.0)
-            });
-            Eviction { messages: messages.sum(), unread: state.unread_below(topic, ends) }
+            let held =
+                state.topic(topic).and_then(|known| known.offsets(queue)).unwrap_or_default();
+            let end = end.min(held.end);
+            Eviction {
+                messages: state.held_below(topic, queue, end),
+                unread: state.awaited_below(topic, queue, end),
+            }
         })
     }
 
@@ -35,7 +37,7 @@ impl Eviction {
     }
 
     pub(crate) fn report(self, ops: &RetentionOps, topic: &Topic, cause: EvictionCause) {
-        if self.messages > 0 {
+        if self.messages > 0 && cause != EvictionCause::Time {
             ops.replica.metrics.evictions.evicted(topic, cause, self.messages);
         }
         for (group, messages) in self.unread {

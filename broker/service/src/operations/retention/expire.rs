@@ -8,7 +8,8 @@ use proto::{QueueId, QueueOffset, Topic};
 use tracing::debug;
 
 use super::{RetentionOps, evictions::Eviction};
-use crate::machine::{Command, Expire};
+use crate::machine::base::level::EXPIRE_UNREAD;
+use crate::machine::{Command, Expire, ExpireUnread, MAX_LISTED_GROUPS};
 use crate::monitoring::EvictionCause;
 use crate::replica::Error;
 
@@ -21,8 +22,8 @@ pub(super) const MAX_CONCURRENT: usize = 32;
 
 pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Deletes the messages of each queue below its offset in `ends`. With a `cause`, they are counted
-/// as evicted.
+/// Deletes the messages of each queue below its offset in `ends`. With a `cause`, a limit deletes
+/// them, and those that are unread are counted.
 pub(crate) async fn expire(
     ops: &RetentionOps,
     topic: &Topic,
@@ -31,9 +32,9 @@ pub(crate) async fn expire(
 ) -> Result<(), Error> {
     // An eviction is measured before its proposal, while the messages still exist.
     let proposals = stream::iter(ends.into_iter().map(|(queue, to)| async move {
-        let eviction = cause.map(|_| Eviction::of(ops, topic, &[(queue, to)]));
-        let expire = Command::Expire(Expire { topic: topic.clone(), queue, to });
-        ops.replica.propose(&expire, Instant::now() + PROPOSAL_TIMEOUT).await.map(|_| eviction)
+        let eviction = cause.map(|_| Eviction::of(ops, topic, queue, to));
+        let command = command(ops, Expire { topic: topic.clone(), queue, to }, eviction.as_ref());
+        ops.replica.propose(&command, Instant::now() + PROPOSAL_TIMEOUT).await.map(|_| eviction)
     }));
     let mut outcomes = proposals.buffer_unordered(MAX_CONCURRENT);
 
@@ -58,4 +59,16 @@ pub(crate) async fn expire(
     }
 
     result
+}
+
+/// The command that also records the unread messages, if there are any.
+fn command(ops: &RetentionOps, expire: Expire, eviction: Option<&Eviction>) -> Command {
+    let unread = eviction.into_iter().flat_map(|eviction| eviction.unread.clone());
+    let unread: Vec<_> = unread.take(MAX_LISTED_GROUPS).collect();
+
+    if unread.is_empty() || ops.view.level() < EXPIRE_UNREAD {
+        Command::Expire(expire)
+    } else {
+        Command::ExpireUnread(ExpireUnread { expire, unread })
+    }
 }

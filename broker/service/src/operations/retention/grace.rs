@@ -63,6 +63,16 @@ impl Grace {
         (*in_force != UNLIMITED).then_some(*in_force)
     }
 
+    /// Whether a switch that deletes messages is in force. Turning it on is like lowering a limit.
+    pub(super) fn is_switched_on(
+        &self,
+        limit: &mut Limit,
+        is_wanted: bool,
+        version: impl Fn() -> u64,
+    ) -> bool {
+        self.in_force(limit, is_wanted.then_some(0), version).is_some()
+    }
+
     fn is_recent(&self, version: u64) -> bool {
         let age = Duration::from_millis(self.group_time.0.saturating_sub(version));
         version > 0 && age < RECENT.saturating_add(self.period)

@@ -1,81 +1,107 @@
-//! Deletes idle lite topics, and the expired messages of the others.
+//! Deletes idle lite topics, and the old messages of the others.
 
 use std::time::Instant;
 
-use proto::{QueueId, QueueOffset, Timestamp, Topic, lite::FIRST_QUEUE};
+use proto::{QueueId, QueueOffset, Timestamp, lite::FIRST_QUEUE};
 
 use super::RetentionOps;
 use super::evictions::Eviction;
-use super::expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, expire};
-use crate::machine::{Command, ExpiryBounds, LiteCommand};
-use crate::monitoring::EvictionCause;
-use crate::replica::Error;
-use crate::replica::error::store;
+use super::expire::{PROPOSAL_TIMEOUT, QUEUES_AT_A_TIME, expire};
+use super::trim::{Trim, Trimmed};
+use crate::machine::{Command, LiteCommand, State};
+use crate::replica::{Error, error};
+use crate::store;
 
-/// `bounds` are those of the parent's retention, or of an eviction with a `cause`. Lite topics
-/// without a send since `idle_before` expire too. Returns whether messages may be left to delete.
-pub(super) async fn expire_all(
-    ops: &RetentionOps,
-    topic: &Topic,
-    idle_before: Option<Timestamp>,
-    bounds: Option<ExpiryBounds>,
-    cause: Option<EvictionCause>,
-) -> Result<bool, Error> {
-    let view = &ops.view;
-    let count = view.read(|state| state.lite_topic_count(topic));
-
-    // A missing limit becomes time 0, which no message precedes. A lite topic whose last message is
-    // older than the bounds counts as idle too.
-    let bounds = bounds.unwrap_or_default();
-    let delete_before = bounds.keep_since.max(idle_before.unwrap_or_default());
-
-    // A scan locks the state, so it covers one page of lite topics at a time.
-    let mut next_page = (count > 0).then_some(FIRST_QUEUE);
-    let mut more = false;
-    while let Some(from) = next_page {
-        let expiry = view.read(|state| state.lite_expiry(topic, from, delete_before, bounds));
-        if !expiry.to_delete.is_empty() {
-            delete_idle(ops, topic, expiry.to_delete, delete_before, cause).await?;
-        }
-
-        // The lite topics that stay lose only their old messages.
-        let mut ends = Vec::new();
-        for (queue, since) in expiry.to_trim {
-            let end = view
-                .read(|state| state.older_than(topic, queue, since, MAX_MESSAGES_PER_COMMAND))
-                .map_err(|error| store(&error))?;
-            if let Some(end) = end {
-                ends.push((queue, end));
-            }
-        }
-        more |= !ends.is_empty();
-        expire(ops, topic, ends, cause).await?;
-
-        next_page = expiry.next;
-        tokio::task::yield_now().await;
-    }
-
-    Ok(more)
+/// The deletions for some lite topics.
+#[derive(Default)]
+struct Steps {
+    whole: Vec<QueueId>,
+    ends: Vec<(QueueId, QueueOffset)>,
 }
 
-/// Deletes whole lite topics. The command checks again that each is idle, so one that has received
-/// a message meanwhile stays.
-async fn delete_idle(
-    ops: &RetentionOps,
-    topic: &Topic,
-    queues: Vec<QueueId>,
-    idle_before: Timestamp,
-    cause: Option<EvictionCause>,
-) -> Result<(), Error> {
-    // An eviction is measured while the messages still exist, and reported once they are gone.
-    let ends: Vec<_> = queues.iter().map(|queue| (*queue, QueueOffset(u64::MAX))).collect();
-    let eviction = cause.map(|cause| (Eviction::of(ops, topic, &ends), cause));
+impl Trim<'_> {
+    /// Trims the topic's lite topics. Those without a send since `idle_before` expire too.
+    pub(super) async fn lite_topics(
+        &self,
+        ops: &RetentionOps,
+        idle_before: Option<Timestamp>,
+    ) -> Result<Trimmed, Error> {
+        let view = &ops.view;
+        let count = view.read(|state| state.lite_topic_count(self.topic));
 
-    let command = LiteCommand::Expire { topic: topic.clone(), queues, idle_before };
-    ops.replica.propose(&Command::Lite(command), Instant::now() + PROPOSAL_TIMEOUT).await?;
+        // A lite topic whose last message is older than the bounds counts as idle too.
+        let delete_before = self.bounds.keep_since.max(idle_before.unwrap_or_default());
 
-    if let Some((eviction, cause)) = eviction {
-        eviction.report(ops, topic, cause);
+        // A scan locks the state, so it covers one page of lite topics at a time.
+        let mut next_page = (count > 0).then_some(FIRST_QUEUE);
+        let mut trimmed = Trimmed::default();
+        while let Some(from) = next_page {
+            let expiry =
+                view.read(|state| state.lite_expiry(self.topic, from, delete_before, self.bounds));
+
+            let idle = expiry.to_delete.into_iter().map(|queue| (queue, None));
+            let active = expiry.to_trim.into_iter().map(|(queue, since)| (queue, Some(since)));
+            let candidates: Vec<_> = idle.chain(active).collect();
+
+            let mut steps = Steps::default();
+            for chunk in candidates.chunks(QUEUES_AT_A_TIME as usize) {
+                let planned = view.read(|state| {
+                    for &(queue, since) in chunk {
+                        if since.is_none() && self.may_delete_whole(state, queue)? {
+                            steps.whole.push(queue);
+                            continue;
+                        }
+                        let since = since.unwrap_or(delete_before);
+                        let end = self.step_end(state, queue, since, &mut trimmed)?;
+                        steps.ends.extend(end.map(|end| (queue, end)));
+                    }
+                    Ok(())
+                });
+                planned.map_err(|failure| error::store(&failure))?;
+            }
+
+            if !steps.whole.is_empty() {
+                trimmed.has_deleted = true;
+                self.delete_idle(ops, steps.whole, delete_before).await?;
+            }
+            expire(ops, self.topic, steps.ends, Some(self.cause)).await?;
+
+            next_page = expiry.next;
+            tokio::task::yield_now().await;
+        }
+
+        Ok(trimmed)
     }
-    Ok(())
+
+    /// A lite topic with unread messages is trimmed first, even if they are given up, which counts
+    /// them.
+    fn may_delete_whole(&self, state: &State, queue: QueueId) -> Result<bool, store::Error> {
+        let held = state.topic(self.topic).and_then(|topic| topic.offsets(queue));
+        let Some(held) = held.filter(|held| !held.is_empty()) else { return Ok(true) };
+
+        let is_awaited =
+            state.waiters(self.topic, queue).iter().any(|waiter| waiter.from < held.end);
+        Ok(!is_awaited && held.end <= self.allowed_end(state, queue)?)
+    }
+
+    /// Deletes whole lite topics. The command checks again that each is idle, so one that has
+    /// received a message meanwhile stays.
+    async fn delete_idle(
+        &self,
+        ops: &RetentionOps,
+        queues: Vec<QueueId>,
+        idle_before: Timestamp,
+    ) -> Result<(), Error> {
+        // An eviction is measured while the messages still exist, and reported once they are gone.
+        let mut eviction = Eviction::default();
+        for queue in &queues {
+            eviction.add(Eviction::of(ops, self.topic, *queue, QueueOffset(u64::MAX)));
+        }
+
+        let command = LiteCommand::Expire { topic: self.topic.clone(), queues, idle_before };
+        ops.replica.propose(&Command::Lite(command), Instant::now() + PROPOSAL_TIMEOUT).await?;
+
+        eviction.report(ops, self.topic, self.cause);
+        Ok(())
+    }
 }

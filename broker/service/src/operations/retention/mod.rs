@@ -1,22 +1,36 @@
-//! Expires messages, and relocates the rest of old segments so that their files can be deleted.
+//! Expires messages, keeps the log within its limits, and reports who holds it up.
+//!
+//! A message that a consumer group waits for is never deleted, unless an operator has given it up
+//! (`protection.rs`). So a backlog is kept past its time (`holds.rs`), and can use up the space.
+//! `space.rs` then frees what it can, and `refusal.rs` stops the topics with the largest backlogs.
 
+pub mod activity;
 pub mod agreement;
 mod ballot;
 mod evictions;
 mod expire;
+mod forget;
 mod grace;
+mod holds;
 mod limits;
 mod lite;
 mod orphans;
 mod pressure;
 mod preview;
 mod preview_deletion;
+pub(crate) mod protection;
 mod purge;
-pub(crate) mod relocate;
+mod queues;
+mod refusal;
+mod relocate;
 pub(crate) mod rules;
+mod space;
 pub mod task;
+mod trim;
 
 use std::sync::Arc;
+
+pub use holds::Hold;
 
 use crate::operations::clients::ClientOps;
 use crate::operations::messages::MessageOps;
@@ -24,9 +38,29 @@ use crate::replica::{Replica, View};
 
 #[derive(Debug)]
 pub struct RetentionOps {
-    pub(super) replica: Arc<Replica>,
-    pub(super) messages: Arc<MessageOps>,
-    pub(super) dense_segment: relocate::DenseSegment,
-    pub(super) view: View,
-    pub(super) clients: Arc<ClientOps>,
+    replica: Arc<Replica>,
+    messages: Arc<MessageOps>,
+    view: View,
+    clients: Arc<ClientOps>,
+    dense_segment: relocate::DenseSegment,
+    holds: holds::Holds,
+    sightings: activity::Sightings,
+}
+
+impl RetentionOps {
+    pub(super) fn new(
+        replica: Arc<Replica>,
+        messages: Arc<MessageOps>,
+        clients: Arc<ClientOps>,
+    ) -> Self {
+        Self {
+            view: replica.view.clone(),
+            replica,
+            messages,
+            clients,
+            dense_segment: relocate::DenseSegment::default(),
+            holds: holds::Holds::default(),
+            sightings: activity::Sightings::default(),
+        }
+    }
 }

@@ -12,7 +12,9 @@ use tokio::sync::Semaphore;
 
 use super::RetentionOps;
 use super::limits::{LOG_BYTES_KEY, default_time_key};
+use super::protection::Protection;
 use super::rules::{self, Rules};
+use super::space::{Disks, Log};
 use crate::machine::{ExpiryBounds, State};
 use crate::replica::{Error, error};
 use crate::store;
@@ -29,6 +31,8 @@ pub(super) static PREVIEWS: Semaphore = Semaphore::const_new(1);
 #[derive(Default)]
 pub(super) struct Cutoffs {
     pub(super) age: Option<ExpiryBounds>,
+    /// Whether `age` is that of an eviction, which spares more than an expiry.
+    pub(super) is_eviction: bool,
     /// Lite topics whose last message is older.
     pub(super) idle_before: Option<Timestamp>,
     /// The size limit; 0 is unlimited.
@@ -36,6 +40,12 @@ pub(super) struct Cutoffs {
 }
 
 impl RetentionOps {
+    /// A topic's protection as it will be once no grace period delays a setting.
+    pub(super) fn configured_protection(&self, topic: &Topic) -> Protection {
+        let settings = self.replica.retention_with(&self.view.live_settings());
+        self.view.read(|state| Protection::configured(state, topic, settings.expires_unread))
+    }
+
     pub(crate) async fn preview_retention(
         self: &Arc<Self>,
         request: PreviewRetentionRequest,
@@ -70,6 +80,7 @@ fn of_topic(
         age: request.ms.and_then(|ms| rules.bounds(&topic, ms)),
         idle_before: idle_ms.map(|ms| Timestamp(rules.now.0.saturating_sub(ms))),
         bytes: request.bytes.unwrap_or(0),
+        is_eviction: false,
     };
     Ok((topic, cutoffs))
 }
@@ -85,10 +96,12 @@ fn of_setting(ops: &RetentionOps, setting: &LiveSetting) -> Vec<(Topic, Cutoffs)
     live.remove(&setting.key);
     live.extend(setting.value.clone().map(|value| (setting.key.clone(), value)));
     let settings = ops.replica.retention_with(&live);
-    let cut = rules::first_kept_segment(&settings, &view.retention_stats(), None, 0);
-    let evicted_before = cut.and_then(|base| view.segment_started(base));
+    let log = Log::of(view);
+    let shortage = log.shortage(settings.bytes, Disks::default());
+    let evicted_before =
+        shortage.and_then(|shortage| log.eviction_time(shortage.bytes_to_free, Timestamp(0)));
     let rules = Rules { settings, now: view.now() };
-    let affected = view.topic_retentions().into_iter().filter_map(|(topic, own, _)| {
+    let affected = view.topic_retentions().into_iter().filter_map(|(topic, own)| {
         let age = match setting.key.as_str() {
             LOG_BYTES_KEY
                 if view.is_tiered(&topic, rules::retention_time(&settings, &topic, own.ms)) =>
@@ -101,7 +114,8 @@ fn of_setting(ops: &RetentionOps, setting: &LiveSetting) -> Vec<(Topic, Cutoffs)
             key if own.ms == 0 && key == default_time_key(&topic) => rules.bounds(&topic, 0),
             _ => None,
         };
-        age.is_some().then(|| (topic, Cutoffs { age, ..Cutoffs::default() }))
+        let is_eviction = setting.key == LOG_BYTES_KEY;
+        age.is_some().then(|| (topic, Cutoffs { age, is_eviction, ..Cutoffs::default() }))
     });
     affected.collect()
 }
@@ -117,7 +131,8 @@ fn count(
         PreviewRetentionResponse { grace_ms: millis(ops.retention_grace()), ..Default::default() };
     for (topic, cutoffs) in topics {
         let queues = view.read(|state| queues_of(state, &topic));
-        let by_size = view.read(|state| SizeCut::of(state, &topic, cutoffs.bytes))?;
+        let protection = ops.configured_protection(&topic);
+        let by_size = view.read(|state| SizeCut::of(state, &topic, cutoffs.bytes, &protection))?;
         response.is_estimate |= matches!(by_size, SizeCut::Share { .. });
 
         for queue in queues {
@@ -131,7 +146,7 @@ fn count(
                 return Ok(response);
             }
             let unread = view.read(|state| {
-                let end = deleted_below(state, &topic, queue, &cutoffs, &by_size)?;
+                let end = deleted_below(state, &topic, queue, &cutoffs, &by_size, &protection)?;
                 Ok::<_, store::Error>(
                     end.map_or(0, |end| state.most_unread(&topic, &[(queue, end)])),
                 )
@@ -161,7 +176,17 @@ pub(super) enum SizeCut {
 }
 
 impl SizeCut {
-    pub(super) fn of(state: &State, topic: &Topic, limit: u64) -> Result<Self, store::Error> {
+    pub(super) fn of(
+        state: &State,
+        topic: &Topic,
+        limit: u64,
+        protection: &Protection,
+    ) -> Result<Self, store::Error> {
+        // Only messages that are given up can be evicted unread.
+        if !protection.expires_unread && protection.expiring_groups.is_empty() {
+            return Ok(Self::Nothing);
+        }
+
         let bytes = state.topic_bytes(topic);
         let Some(excess) = rules::excess(bytes, limit).filter(|_| limit > 0) else {
             return Ok(Self::Nothing);
@@ -175,7 +200,8 @@ impl SizeCut {
             return Ok(Self::Share { part: excess, whole: bytes });
         }
 
-        let ends = state.oldest_of(topic, excess, EXACT_MESSAGES.into())?;
+        let ends =
+            state.oldest_of(topic, excess, EXACT_MESSAGES.into(), |_| QueueOffset(u64::MAX))?;
         Ok(Self::Exact(ends.into_iter().collect()))
     }
 
@@ -200,20 +226,26 @@ pub(super) fn deleted_below(
     queue: QueueId,
     cutoffs: &Cutoffs,
     by_size: &SizeCut,
+    protection: &Protection,
 ) -> Result<Option<QueueOffset>, store::Error> {
     let Some(held) = state.topic(topic).and_then(|topic| topic.offsets(queue)) else {
         return Ok(None);
     };
+
+    let mut old = None;
     if let Some(before) = cutoffs.idle_before.filter(|_| is_lite(queue))
         && state.older_than(topic, queue, before, u64::MAX)? == Some(held.end)
     {
-        return Ok(Some(held.end));
-    }
-    let mut end = by_size.end(queue, &held);
-    if let Some(age) = cutoffs.age
+        old = Some(held.end);
+    } else if let Some(age) = cutoffs.age
         && state.older_than(topic, queue, age.first_before, 1)?.is_some()
     {
-        end = end.max(state.older_than(topic, queue, age.keep_since, u64::MAX)?);
+        old = state.older_than(topic, queue, age.keep_since, u64::MAX)?;
     }
-    Ok(end)
+
+    let evictable = protection.eviction_end(state, topic, queue)?;
+    let expirable =
+        if cutoffs.is_eviction { evictable } else { protection.expiry_end(state, topic, queue) };
+    let evicted = by_size.end(queue, &held).map(|end| end.min(evictable));
+    Ok(old.map(|end| end.min(expirable)).max(evicted))
 }

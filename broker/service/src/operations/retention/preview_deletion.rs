@@ -1,6 +1,6 @@
 //! Counts the messages that a deletion or a lower limit concerns, in all their forms.
 //!
-//! `apply --keepUnread` goes ahead on a count of 0, so a message in doubt is counted.
+//! `apply` goes ahead on a count of 0, so a message in doubt is counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -126,26 +126,30 @@ impl Counter<'_> {
     ) -> Result<(), store::Error> {
         let view = &self.ops.view;
         let cutoffs = lowered_cutoffs(self.ops, topic, limits);
-        let by_size = view.read(|state| SizeCut::of(state, topic, cutoffs.bytes))?;
+        let protection = self.ops.configured_protection(topic);
+        let by_size = view.read(|state| SizeCut::of(state, topic, cutoffs.bytes, &protection))?;
 
         // A file asks for the default time by omission, which is no decision to give up a message.
         let falls_to_default = limits.ms == Some(0) && cutoffs.age.is_some();
         let is_estimate = matches!(by_size, SizeCut::Share { .. });
-        let queued = if falls_to_default || is_estimate {
-            self.all_queued(topic)?
-        } else {
-            self.queued(topic, |state, queue| {
-                deleted_below(state, topic, queue, &cutoffs, &by_size)
-            })?
-        };
+        let queued = self.queued(topic, |state, queue| {
+            if falls_to_default || is_estimate {
+                Ok(Some(protection.expiry_end(state, topic, queue)))
+            } else {
+                deleted_below(state, topic, queue, &cutoffs, &by_size, &protection)
+            }
+        })?;
         self.add_queued(topic, queued);
 
-        // These limits may delete a message soon after it enters its queue.
+        // These limits may delete a message soon after it enters its queue, unless it is awaited.
+        if view.read(|state| protection.keeps_new_messages(state, topic)) {
+            return Ok(());
+        }
         let is_short = cutoffs.age.is_some_and(|age| age.keep_since >= view.now());
         let is_over_size = !matches!(by_size, SizeCut::Nothing);
         if falls_to_default || is_short || is_over_size {
             self.add_waiting(topic);
-        } else if let Some(age) = cutoffs.age {
+        } else if let Some(age) = cutoffs.age.filter(|_| protection.expires_unread) {
             let parked = view.read(|state| state.parked_messages(topic, age.keep_since));
             self.add(Kind::Half, Some(topic), "", parked);
         }
@@ -274,6 +278,7 @@ fn lowered_cutoffs(ops: &RetentionOps, topic: &Topic, new: &PreviewRetentionRequ
         age: ms.and_then(|ms| rules.bounds(topic, ms)),
         idle_before: idle.map(|seconds| now.minus(Duration::from_secs(seconds))),
         bytes: new.bytes.filter(|bytes| is_lower(*bytes, old.bytes)).unwrap_or(0),
+        is_eviction: false,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Relocates the few retained messages of old segments, so that those can be deleted.
+//! Relocates the retained messages of old segments, so that those can be deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,18 +10,19 @@ use tracing::info;
 
 use super::{RetentionOps, expire::PROPOSAL_TIMEOUT};
 use crate::machine::{
-    Command, MessageLocation, Outcome, ReferenceCursor, Relocate, RelocatedMessage,
+    Command, MessageLocation, Outcome, ReferenceCursor, Relocate, RelocatedMessage, State,
 };
-use crate::replica::{Error, unexpected};
+use crate::replica::{Error, error, unexpected};
+use crate::store;
 
-/// A segment is relocated when less than `1 / SHARE` of it is retained.
-const SHARE: u64 = 5;
+/// A segment is relocated when less than `1 / SPARSE_SHARE` of it is retained.
+pub(super) const SPARSE_SHARE: u64 = 5;
 /// Maximum segments relocated per round, because expiry waits meanwhile.
 const SEGMENTS: usize = 8;
 /// Maximum records scanned per lock of the state, which blocks applying.
 const MAX_SCANNED: usize = 2048;
 /// Maximum bytes of messages per command. A single message may exceed it.
-const COMMAND_BYTES: u64 = 1 << 20;
+pub(super) const COMMAND_BYTES: u64 = 1 << 20;
 /// Maximum references per command.
 const COMMAND_REFERENCES: usize = 2048;
 /// Maximum references that are held in memory to find those that share a message.
@@ -38,39 +39,64 @@ pub(super) async fn relocate_oldest(
     over_limit: bool,
 ) -> Result<bool, Error> {
     for _ in 0..SEGMENTS {
-        let Some((base, live)) = ops.view.relocation_candidate(SHARE, over_limit) else {
+        let Some((base, _)) = ops.view.relocation_candidate(SPARSE_SHARE, over_limit) else {
             return relocate_repeated(ops, over_limit).await;
         };
-        let moved = segment(ops, base, live.references).await?;
-        info!(segment = base.0, messages = moved, bytes = live.bytes, "messages relocated");
-        if moved == 0 {
+        if compact(ops, base).await? == 0 {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-/// Relocates the `expected` references into a segment. Returns how many moved.
-async fn segment(ops: &Arc<RetentionOps>, base: LogOffset, expected: u64) -> Result<u64, Error> {
-    let mut load = RelocationBatch::default();
-    let mut walk = ReferenceCursor::BEGIN;
+/// Relocates all messages of a segment. Returns how many references moved.
+pub(super) async fn compact(ops: &Arc<RetentionOps>, base: LogOffset) -> Result<u64, Error> {
+    let bytes = ops.view.read(|state| state.segment_refs(base)).bytes;
+
+    // The full scan is left with timers, transactions, and messages that were moved or repeated.
+    let mut moved = relocate_found(ops, base, State::contemporary_references_in).await?;
+    moved += relocate_found(ops, base, State::references_in).await?;
+
+    info!(segment = base.0, messages = moved, bytes, "messages relocated");
+    Ok(moved)
+}
+
+/// One step of a scan for the references into a segment.
+type Scan = fn(
+    &State,
+    LogOffset,
+    ReferenceCursor,
+    usize,
+) -> Result<(Vec<MessageLocation>, ReferenceCursor), store::Error>;
+
+async fn relocate_found(
+    ops: &Arc<RetentionOps>,
+    base: LogOffset,
+    scan: Scan,
+) -> Result<u64, Error> {
+    let expected = ops.view.read(|state| state.segment_refs(base)).references;
+    let mut batch = RelocationBatch::default();
+    let mut cursor = ReferenceCursor::BEGIN;
     let mut found = 0;
     let mut moved = 0;
+
     // All references to the segment are old, so the scan can stop once they are found.
-    while walk != ReferenceCursor::Done && found < expected {
-        let (some, next) = ops.view.segment_references(base, walk, MAX_SCANNED)?;
-        found += some.len() as u64;
-        for lying in some {
-            if load.is_full_with(&lying) {
-                moved += std::mem::take(&mut load).propose(ops).await?;
+    while cursor != ReferenceCursor::Done && found < expected {
+        let step = ops.view.read(|state| scan(state, base, cursor, MAX_SCANNED));
+        let (locations, next) = step.map_err(|failure| error::store(&failure))?;
+        found += locations.len() as u64;
+        for location in locations {
+            if batch.is_full_with(&location) {
+                moved += std::mem::take(&mut batch).propose(ops).await?;
             }
-            load.add(lying);
+            batch.add(location);
         }
-        walk = next;
+
+        cursor = next;
         tokio::task::yield_now().await;
     }
-    moved += load.propose(ops).await?;
-    Ok(moved)
+
+    Ok(moved + batch.propose(ops).await?)
 }
 
 /// The segment that a scan last found too full to relocate, with its number of references then.
@@ -90,9 +116,10 @@ impl DenseSegment {
 }
 
 /// Relocates the oldest segment if it only looks full, because its messages were resent or retried.
-/// Otherwise a consumer could keep it in place until a limit of the log evicts it.
+/// Otherwise a consumer could keep it in place until space is short.
 async fn relocate_repeated(ops: &Arc<RetentionOps>, over_limit: bool) -> Result<bool, Error> {
-    let candidate = ops.view.read(|state| state.candidate_without_repeats(SHARE, over_limit));
+    let candidate =
+        ops.view.read(|state| state.candidate_without_repeats(SPARSE_SHARE, over_limit));
     let Some((base, live)) = candidate else { return Ok(false) };
     if ops.dense_segment.is_known(base, live.references) {
         return Ok(false);
@@ -124,7 +151,7 @@ async fn collect_if_sparse(
     base: LogOffset,
     expected: u64,
 ) -> Result<Option<Vec<MessageLocation>>, Error> {
-    let max_bytes = ops.view.retention_stats().segment / SHARE;
+    let max_bytes = ops.view.retention_stats().segment / SPARSE_SHARE;
     let mut locations = Vec::new();
     let mut positions = BTreeSet::new();
     let mut bytes = 0;

@@ -1,13 +1,10 @@
-//! Computes retention cut-offs from the settings, the clock and the available space.
+//! Computes retention cut-offs from the settings and the clock.
 
-use std::collections::VecDeque;
-use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use proto::{Timestamp, Topic, clock::millis};
-use raft::LogOffset;
 
-use crate::machine::{ExpiryBounds, Retention, RetentionStats, is_dead_letter_topic};
+use crate::machine::{ExpiryBounds, Retention, is_dead_letter_topic};
 use crate::replica::RetentionSettings;
 
 /// Messages expire in steps of `1 / STEP` of their retention time, at most `MAX_STEP`, so that
@@ -16,8 +13,6 @@ const STEP: u64 = 100;
 const MAX_STEP: Duration = Duration::from_secs(5 * 60);
 /// A topic over its size limit is trimmed to `1 / SLACK` below it.
 const SLACK: u64 = 100;
-/// How long it takes until freed segments show in the replicas' disk reports.
-const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 /// The settings and the time of one round.
 #[derive(Debug, Clone, Copy)]
@@ -61,52 +56,6 @@ pub(crate) fn excess(kept: u64, bound: u64) -> Option<u64> {
     (kept > bound).then(|| kept - bound + bound / SLACK)
 }
 
-/// The log's extent in the last rounds.
-#[derive(Debug, Default)]
-pub(crate) struct RecentSpans(VecDeque<(Instant, Range<LogOffset>)>);
-
-impl RecentSpans {
-    /// The log as the disk reports may still count it: as long as it was [`REPORT_DELAY`] ago, if it
-    /// has shrunk since. Otherwise one shortage would be evicted for twice.
-    pub(super) fn as_reported(&mut self, span: Range<LogOffset>, now: Instant) -> Range<LogOffset> {
-        self.0.push_back((now, span.clone()));
-        while self.0.get(1).is_some_and(|(at, _)| *at + REPORT_DELAY <= now) {
-            self.0.pop_front();
-        }
-        let (_, then) = &self.0[0];
-        let start = span.end.0.saturating_sub(then.end.0 - then.start.0);
-        span.start.min(LogOffset(start))..span.end
-    }
-}
-
-/// The base of the first segment to keep; `None` if all fit. `span` is the log's extent on the
-/// disks, and `disk_excess` the bytes by which they exceed their limit.
-pub(crate) fn first_kept_segment(
-    settings: &RetentionSettings,
-    stats: &RetentionStats,
-    span: Option<Range<LogOffset>>,
-    disk_excess: u64,
-) -> Option<LogOffset> {
-    // The active segment counts as full.
-    let log_bytes = (stats.end.0 + stats.segment).saturating_sub(stats.floor.0);
-    let over_size_limit = match settings.bytes {
-        0 => 0,
-        limit => log_bytes.saturating_sub(limit),
-    };
-
-    // Files below the floor are about to be deleted, so no message is evicted for their bytes.
-    let about_to_be_freed = span.map_or(0, |span| stats.floor.0.saturating_sub(span.start.0));
-    let over_disk_limit = disk_excess.saturating_sub(about_to_be_freed);
-
-    // Space is freed in whole segments. The active one and the one before it are always kept.
-    let bytes_to_free = over_size_limit.max(over_disk_limit);
-    let wanted = stats.floor.0 + bytes_to_free.next_multiple_of(stats.segment);
-    let before_active = stats.end.0.saturating_sub(stats.segment);
-    let first_kept = LogOffset(wanted.min(before_active));
-
-    (bytes_to_free > 0 && first_kept > stats.floor).then_some(first_kept)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -118,6 +67,7 @@ mod tests {
             time: Some(Duration::from_hours(72)),
             dead_letter_time: Some(Duration::from_hours(168)),
             bytes: 0,
+            expires_unread: false,
         }
     }
 
@@ -152,54 +102,6 @@ mod tests {
         assert_eq!(step(100), Some(1));
         assert_eq!(step(HOUR), Some(36_000));
         assert_eq!(step(0), Some(300_000));
-    }
-
-    #[test]
-    fn removed_segments_count_until_the_disk_reports_show_them() {
-        let mut spans = RecentSpans::default();
-        let began = Instant::now();
-        let mut start = |second, start, end| {
-            let now = began + Duration::from_secs(second);
-            spans.as_reported(LogOffset(start)..LogOffset(end), now).start.0
-        };
-        let starts =
-            [(0, 200), (1, 400), (3, 400), (4, 400)].map(|(at, from)| start(at, from, 950));
-        assert_eq!(starts, [200, 200, 200, 400]);
-        assert_eq!(start(9, 600, 1100), 550, "what was written since has taken the freed space");
-        assert_eq!(start(20, 600, 1500), 600);
-    }
-
-    fn kept(floor: u64, end: u64) -> RetentionStats {
-        let floor = LogOffset(floor);
-        let end = LogOffset(end);
-        RetentionStats { floor, end, segment: 100, ..RetentionStats::default() }
-    }
-
-    #[test]
-    fn a_log_is_cut_where_its_bytes_begin() {
-        let by_bytes = |bytes, kept: RetentionStats| {
-            first_kept_segment(&RetentionSettings { bytes, ..settings() }, &kept, None, 0)
-                .map(|at| at.0)
-        };
-        assert_eq!(by_bytes(0, kept(200, 900)), None);
-        assert_eq!(by_bytes(800, kept(200, 900)), None);
-        assert_eq!(by_bytes(799, kept(200, 900)), Some(300));
-        assert_eq!(by_bytes(500, kept(200, 900)), Some(500));
-        assert_eq!(by_bytes(1, kept(200, 900)), Some(800), "two segments stay");
-        assert_eq!(by_bytes(1, kept(800, 900)), None);
-        assert_eq!(by_bytes(1, kept(0, 0)), None);
-    }
-
-    #[test]
-    fn a_full_disk_cuts_what_is_not_about_to_go_already() {
-        let by_disk = |disk, start: u64| {
-            let span = LogOffset(start)..LogOffset(950);
-            first_kept_segment(&settings(), &kept(400, 900), Some(span), disk).map(|at| at.0)
-        };
-        assert_eq!(by_disk(0, 400), None);
-        assert_eq!(by_disk(150, 400), Some(600));
-        assert_eq!(by_disk(150, 200), None, "200 are about to be freed");
-        assert_eq!(by_disk(250, 200), Some(500));
     }
 
     #[test]

@@ -1,44 +1,49 @@
-//! The leader's retention task: expires and evicts messages, and frees space in the log.
+//! The leader's retention task: expires and evicts messages, frees space in the log, and refuses the
+//! topics that would fill it.
 //!
-//! A round checks each queue's first message, then the size limits of topics and of the log, then
-//! parked transactions; finally it relocates the few retained messages of old segments, and removes
-//! the empty topics of deleted consumer groups. The task only proposes: the state machine decides
-//! what expires, identically on all replicas, and each replica deletes its own files once nothing
-//! refers to them.
+//! The task only proposes: the state machine deletes, identically on all replicas, and each replica
+//! removes its own files once nothing refers to them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use proto::ErrorChain;
 use proto::trace::trace_topic;
-use proto::{Timestamp, Topic};
+use proto::{QueueOffset, Timestamp, Topic};
 use raft::LogOffset;
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-use super::expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, QUEUES_AT_A_TIME, expire};
+use super::expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, expire};
+use super::holds::Hold;
 use super::limits::{Limits, TopicLimits};
 use super::orphans::Orphans;
-use super::pressure;
-use super::rules::{self, RecentSpans, Rules};
-use super::{RetentionOps, lite, relocate};
+use super::queues::{Heads, Survey};
+use super::rules::{self, Rules};
+use super::space::{Disks, Log, RecentSizes, Shortage, Step};
+use super::trim::{Trim, Trimmed};
+use super::{RetentionOps, pressure, refusal, relocate};
 use crate::machine::{
-    CheckTransactions, Command, ExpireTransactions, ExpiryBounds, Retention, RetentionStats,
+    CheckTransactions, Command, ExpireTransactions, ExpiryBounds, ReleaseSegments,
 };
 use crate::monitoring::EvictionCause;
-use crate::replica::deletion_limits::LimitsInForce;
-use crate::replica::{Error, Head, RetentionSettings};
+use crate::replica::refusals::Reasons;
+use crate::replica::{Error, error};
 use crate::settings::deletion::DeletionLimit;
 
 /// Interval between rounds.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// Interval while sends are refused, so that they resume soon after a remedy.
+const REFUSING_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum interval between rounds, however often topics change.
 const AFTER_CHANGE: Duration = Duration::from_millis(500);
 /// Added for each topic, since a round reads them all.
 const PAUSE_PER_TOPIC: Duration = Duration::from_millis(1);
 /// Interval after a round that left work undone.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
+/// While there is a size limit, the log's growth is checked this often.
+const GROWTH_INTERVAL: Duration = Duration::from_millis(250);
 
 const MAX_TRANSACTIONS_PER_COMMAND: usize = 4096;
 
@@ -52,12 +57,16 @@ pub async fn run(ops: Arc<RetentionOps>) {
         heads: HashMap::new(),
         limits: Limits::default(),
         orphans: Orphans::default(),
-        spans: RecentSpans::default(),
-        over_limit: false,
+        sizes: RecentSizes::default(),
+        failed_compactions: BTreeSet::new(),
+        is_evicting: false,
+        is_exhausted: false,
         is_paused: false,
+        has_size_limit: false,
     };
     loop {
         changed.mark_unchanged();
+        let measured_end = task.ops.view.read(|state| state.last_segment());
         let more = match task.round().await {
             Ok(more) => more,
             Err(error) => {
@@ -66,17 +75,22 @@ pub async fn run(ops: Arc<RetentionOps>) {
                 false
             }
         };
+
         tokio::time::sleep(if more { BUSY_INTERVAL } else { AFTER_CHANGE }).await;
         if !more {
-            // A topic whose retention was shortened is checked promptly.
+            // A topic whose retention was shortened, or that fills its limit, is checked promptly.
             let pause = PAUSE_PER_TOPIC.mul_f64(task.ops.view.topic_count() as f64);
-            let topics_changed = async {
+            let news = async {
                 tokio::time::sleep(pause).await;
-                changed.changed().await
+                tokio::select! {
+                    _ = changed.changed() => {}
+                    () = task.next_segment(measured_end), if task.has_size_limit => {}
+                    () = tokio::time::sleep(REFUSING_INTERVAL), if task.is_refusing() => {}
+                }
             };
             tokio::select! {
                 biased;
-                _ = timeout(INTERVAL, topics_changed) => {}
+                _ = timeout(INTERVAL, news) => {}
                 () = task.ops.replica.disk.shortage() => {}
             }
         }
@@ -85,75 +99,88 @@ pub async fn run(ops: Arc<RetentionOps>) {
 
 struct Task {
     ops: Arc<RetentionOps>,
-    /// The cached first message of each queue.
-    heads: HashMap<Topic, Vec<Head>>,
+    heads: HashMap<Topic, Heads>,
     limits: Limits,
     orphans: Orphans,
-    spans: RecentSpans,
-    /// Whether the log or the disk was over its limit in the last round.
-    over_limit: bool,
+    sizes: RecentSizes,
+    /// The segments whose compaction has failed. They wait until nothing else is left to try.
+    failed_compactions: BTreeSet<LogOffset>,
+    /// Whether messages have been evicted in the present shortage.
+    is_evicting: bool,
+    /// Whether the present shortage has come to a point where nothing could be deleted.
+    is_exhausted: bool,
     is_paused: bool,
+    /// Whether the log or any topic has one.
+    has_size_limit: bool,
 }
 
-/// The eviction that would bring the log and the disks within their limits.
-#[derive(Debug, Clone, Copy)]
-struct Shortage {
-    cause: EvictionCause,
-    /// The base of the first segment to keep; `None` if no segment has to go.
-    first_kept: Option<LogOffset>,
-    /// Messages that entered their queues before this time are evicted; `None` evicts nothing.
-    evict_before: Option<Timestamp>,
+/// The findings of a leader end with its term.
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.ops.replica.refusals.set(Reasons::default());
+        self.ops.holds.set(BTreeMap::new());
+    }
+}
+
+/// What one round knows.
+struct Round {
+    rules: Rules,
+    topics: Vec<TopicLimits>,
+    /// `log.retention_bytes`, raised for the traces.
+    log_limit: u64,
+    /// A leader that lacks the broker group's `tier.url` would evict what others offload.
+    lacks_tier: bool,
 }
 
 impl Task {
     /// Runs one round. Returns whether work may be left.
-    ///
-    /// Eviction deletes messages that have not expired, so it comes after the steps that free space
-    /// without a loss. If one of those has freed a segment, the round ends and the next measures
-    /// again.
     async fn round(&mut self) -> Result<bool, Error> {
-        // 1. Wait for the limits of a majority, so that a typo in this node's file deletes nothing.
-        let in_force = self.ops.replica.confirmed_limits().await;
-        self.set_paused(in_force.get(DeletionLimit::Paused) > 0);
+        let round = self.begin_round().await;
 
-        // 2. Fix the rules of this round. A pause lifts every limit except that of the disks.
-        let (mut settings, topics) = self.limits.update(&self.ops, &in_force).await;
-        settings.bytes = self.limit_with_traces(settings.bytes);
-        let stats = self.ops.view.retention_stats();
-        let mut now = self.ops.view.clock().retention_time();
-        if self.is_paused {
-            now = Timestamp(0);
-            settings.bytes = 0;
-        }
-        let rules = Rules { settings, now };
+        // 1. Delete what has expired or exceeds its topic's limit, so that no more is evicted than
+        // necessary. The refusals below must be decided even if a full log takes no command.
+        let mut reasons = Reasons::default();
+        let trimmed = self.trim_topics(&round, &mut reasons).await;
 
-        // 3. If space is short, try offloads and relocation first.
-        let mut shortage = self.measure_shortage(&settings, &stats, &in_force);
-        shortage.evict_before =
-            pressure::offload_first(&self.ops.view, &topics, shortage.evict_before).await?;
-        if self.free_without_loss(shortage, stats.floor).await {
+        // 2. Compare the log with its limits, and stop the topics that must not grow.
+        let log = Log::of(&self.ops.view);
+        let shortage = log.shortage(round.log_limit, self.disks());
+        let step = self.plan(&round, &log, shortage, &mut reasons).await?;
+        self.ops.replica.refusals.set(reasons);
+
+        // 3. Take one step, and measure again before the next.
+        if self.free_space(&round, &log, shortage.zip(step)).await? {
             return Ok(true);
         }
-        self.set_over_limit(shortage);
 
-        // 4. Delete messages, topic by topic.
-        let existing: HashSet<&Topic> = topics.iter().map(|limits| &limits.topic).collect();
-        self.heads.retain(|topic, _| existing.contains(topic));
-        let mut more = false;
-        for limits in &topics {
-            // Most topics need no proposal, and thousands would hold up this thread.
-            tokio::task::consume_budget().await;
-            more |= self.trim_topic(limits, &rules, shortage).await?;
-        }
-        more |= self.expire_parked(&rules, &topics).await?;
-
-        // 5. Clean up the segments that are now nearly empty, and the topics that nobody owns.
-        more |= relocate::relocate_oldest(&self.ops, self.over_limit).await?;
+        // 4. Clean up the oldest segments if they are nearly empty, and the topics that nobody owns.
+        let mut more = trimmed?;
+        more |= relocate::relocate_oldest(&self.ops, shortage.is_some()).await?;
         if !self.is_paused {
-            more |= self.orphans.remove(&self.ops, &topics).await?;
+            more |= self.orphans.remove(&self.ops, &round.topics).await?;
         }
 
         Ok(more)
+    }
+
+    async fn begin_round(&mut self) -> Round {
+        // The limits are those of a majority, so that a typo in this node's file deletes nothing.
+        let in_force = self.ops.replica.confirmed_limits().await;
+        self.set_paused(in_force.get(DeletionLimit::Paused) > 0);
+        let (settings, topics) = self.limits.update(&self.ops, &in_force).await;
+
+        let existing: HashSet<&Topic> = topics.iter().map(|limits| &limits.topic).collect();
+        self.heads.retain(|topic, _| existing.contains(topic));
+        self.has_size_limit =
+            settings.bytes > 0 || topics.iter().any(|limits| limits.retention.bytes > 0);
+
+        // A pause lifts every limit except that of the disks.
+        let view = &self.ops.view;
+        let now = if self.is_paused { Timestamp(0) } else { view.clock().retention_time() };
+        let log_limit = if self.is_paused { 0 } else { self.limit_with_traces(settings.bytes) };
+        let lacks_tier = in_force.get(DeletionLimit::TierUrl) > 0 && view.tier.is_none();
+
+        Round { rules: Rules { settings, now }, topics, log_limit, lacks_tier }
     }
 
     /// Warns once, when a pause begins.
@@ -166,108 +193,6 @@ impl Task {
         self.is_paused = is_paused;
     }
 
-    /// Compares the log with `log.retention_bytes`, and the disks with `log.disk_high`.
-    fn measure_shortage(
-        &mut self,
-        settings: &RetentionSettings,
-        stats: &RetentionStats,
-        in_force: &LimitsInForce,
-    ) -> Shortage {
-        let log_span = self.ops.replica.group.log_span();
-        let reported_span = log_span.map(|span| self.spans.as_reported(span, Instant::now()));
-
-        // The disks are the cause only if they need more space than the size limit frees anyway.
-        let first_kept_by_size =
-            rules::first_kept_segment(settings, stats, reported_span.clone(), 0);
-        let disk_excess = self.ops.replica.disk.excess();
-        let first_kept = rules::first_kept_segment(settings, stats, reported_span, disk_excess);
-        let cause =
-            if first_kept > first_kept_by_size { EvictionCause::Disk } else { EvictionCause::Size };
-
-        // A leader that lacks the broker group's tier.url would evict what others offload.
-        let first_kept_time = first_kept.and_then(|base| self.ops.view.segment_started(base));
-        let lacks_tier = in_force.get(DeletionLimit::TierUrl) > 0 && self.ops.view.tier.is_none();
-        let evict_before = if lacks_tier { None } else { first_kept_time };
-
-        Shortage { cause, first_kept, evict_before }
-    }
-
-    /// Returns whether offloads or a relocation have freed a segment since the shortage was
-    /// measured. Evicting by that measurement could then delete too much.
-    async fn free_without_loss(&self, shortage: Shortage, measured_floor: LogOffset) -> bool {
-        let would_evict = shortage.evict_before.is_some();
-        if would_evict && self.has_floor_passed(measured_floor) {
-            return true;
-        }
-
-        // Offloads leave the messages of untiered topics behind in the old segments.
-        let follows_offloads = would_evict && self.ops.view.tier.is_some();
-        let should_relocate = shortage.cause == EvictionCause::Disk || follows_offloads;
-        if !should_relocate {
-            return false;
-        }
-
-        // If relocation fails, eviction is still tried.
-        let has_succeeded = relocate::relocate_oldest(&self.ops, true).await.is_ok();
-        has_succeeded && self.has_floor_passed(measured_floor)
-    }
-
-    fn has_floor_passed(&self, position: LogOffset) -> bool {
-        self.ops.view.retention_stats().floor > position
-    }
-
-    /// Warns once, when eviction begins.
-    fn set_over_limit(&mut self, shortage: Shortage) {
-        let over_limit = shortage.evict_before.is_some();
-        if over_limit && !self.over_limit {
-            warn!(
-                below_log_offset = shortage.first_kept.map(|offset| offset.0),
-                "{} exceeded; deleting the oldest messages before they expire",
-                match shortage.cause {
-                    EvictionCause::Disk => "log.disk_high of a majority",
-                    EvictionCause::Size => "log.retention_bytes",
-                }
-            );
-        }
-        self.over_limit = over_limit;
-    }
-
-    /// Deletes the messages of a topic that any limit excludes. Returns whether more may be left.
-    async fn trim_topic(
-        &mut self,
-        limits: &TopicLimits,
-        rules: &Rules,
-        shortage: Shortage,
-    ) -> Result<bool, Error> {
-        let topic = &limits.topic;
-        let mut more = false;
-
-        // Expiry comes first, so that expired messages are not reported as evicted.
-        let expiry = rules.bounds(topic, limits.retention.ms);
-        let idle_before = limits
-            .lite_expiration_s
-            .map(|seconds| Timestamp(rules.now.0.saturating_sub(seconds * 1000)));
-        more |= self.expire_old(topic, limits.queues, expiry, None).await?;
-        more |= lite::expire_all(&self.ops, topic, idle_before, expiry, None).await?;
-
-        // A shortage spares the queues of a tiered topic, whose old messages have been offloaded.
-        if let Some(before) = shortage.evict_before {
-            let eviction = Some(ExpiryBounds { keep_since: before, first_before: before });
-            let cause = Some(shortage.cause);
-            if !limits.is_tiered(&self.ops.view) {
-                more |= self.expire_old(topic, limits.queues, eviction, cause).await?;
-            }
-            more |= lite::expire_all(&self.ops, topic, None, eviction, cause).await?;
-        }
-
-        // The topic's own size limit counts only the messages that are still left.
-        if !self.is_paused {
-            more |= self.evict_excess(topic, limits.retention).await?;
-        }
-
-        Ok(more)
-    }
-
     /// Raises `log.retention_bytes` by the size of the traces, so that they evict no message. Brokers
     /// stop writing them at an eighth of it, but clients do not.
     fn limit_with_traces(&self, limit: u64) -> u64 {
@@ -275,64 +200,122 @@ impl Task {
         limit.saturating_add(traces.min(limit / 4))
     }
 
-    /// Deletes the messages that are older than `bounds`. With a `cause`, they count as evicted.
-    /// Returns whether more may be left.
-    async fn expire_old(
+    fn is_refusing(&self) -> bool {
+        !self.ops.replica.refusals.is_empty()
+    }
+
+    /// Resolves once the log has grown beyond the segment at `base`.
+    async fn next_segment(&self, base: LogOffset) {
+        while self.ops.view.read(|state| state.last_segment()) == base {
+            tokio::time::sleep(GROWTH_INTERVAL).await;
+        }
+    }
+
+    /// Applies the limits of each topic. Returns whether more may be left to delete.
+    async fn trim_topics(&mut self, round: &Round, reasons: &mut Reasons) -> Result<bool, Error> {
+        let mut more = false;
+        let mut holds = BTreeMap::new();
+        for limits in &round.topics {
+            // Most topics need no proposal, and thousands would hold up this thread.
+            tokio::task::consume_budget().await;
+
+            let (has_more, overdue) = self.expire_topic(limits, &round.rules).await?;
+            more |= has_more;
+            if !overdue.is_empty() {
+                holds.insert(limits.topic.clone(), overdue);
+            }
+
+            // The topic's own size limit counts only the messages that are still left.
+            if !self.is_paused {
+                more |= self.limit_topic(limits, reasons).await?;
+            }
+        }
+        self.ops.holds.set(holds);
+
+        Ok(self.expire_parked(round).await? || more)
+    }
+
+    /// Deletes the messages whose time is over. Returns whether more may be left, and the consumer
+    /// groups that keep others from expiring.
+    async fn expire_topic(
         &mut self,
-        topic: &Topic,
-        queues: u32,
-        bounds: Option<ExpiryBounds>,
-        cause: Option<EvictionCause>,
-    ) -> Result<bool, Error> {
-        let Some(bounds) = bounds else { return Ok(false) };
+        limits: &TopicLimits,
+        rules: &Rules,
+    ) -> Result<(bool, Vec<Hold>), Error> {
+        let TopicLimits { topic, protection, .. } = limits;
         let heads = self.heads.entry(topic.clone()).or_default();
 
-        // A scan locks the state, so it covers one page of queues at a time.
-        let mut more = false;
-        for first in (0..queues).step_by(QUEUES_AT_A_TIME as usize) {
-            let page = first..queues.min(first + QUEUES_AT_A_TIME);
-            let view = &self.ops.view;
-            let ends = view.find_expired(topic, page, bounds, MAX_MESSAGES_PER_COMMAND, heads)?;
+        // A missing limit becomes time 0, which no message precedes.
+        let expiry = rules.bounds(topic, limits.retention.ms);
+        let bounds = expiry.unwrap_or_default();
+        let idle_before =
+            limits.lite_expiration_s.map(|seconds| rules.now.minus(Duration::from_secs(seconds)));
 
-            more |= !ends.is_empty();
-            expire(&self.ops, topic, ends, cause).await?;
-            tokio::task::yield_now().await;
+        let trim = Trim { topic, protection, bounds, cause: EvictionCause::Time };
+        let mut trimmed = trim.lite_topics(&self.ops, idle_before).await?;
+        if expiry.is_some() {
+            trimmed |= trim.queues(&self.ops, heads).await?;
         }
 
-        Ok(more)
+        let mut overdue = Vec::new();
+        if trimmed.is_held {
+            let due_before = bounds.keep_since.max(idle_before.unwrap_or_default());
+            overdue = self.ops.backlogs(limits, heads).await?;
+            overdue.retain(|hold| hold.oldest < due_before);
+        }
+        Ok((trimmed.has_more, overdue))
     }
 
-    /// Evicts the messages that exceed the topic's size limit. Returns whether more may be left.
-    async fn evict_excess(&self, topic: &Topic, retention: Retention) -> Result<bool, Error> {
-        let is_unlimited = retention.bytes == 0;
-        if is_unlimited {
+    /// Evicts the messages that exceed the topic's size limit, and refuses the topic if its backlog
+    /// alone does. Returns whether more may be left to evict.
+    async fn limit_topic(
+        &mut self,
+        limits: &TopicLimits,
+        reasons: &mut Reasons,
+    ) -> Result<bool, Error> {
+        let ops = &self.ops;
+        let topic = &limits.topic;
+        let limit = limits.retention.bytes;
+        if limit == 0 {
             return Ok(false);
         }
-
-        let topic_bytes = self.ops.view.read(|state| state.topic_bytes(topic));
-        let Some(excess) = rules::excess(topic_bytes, retention.bytes) else { return Ok(false) };
+        let bytes = ops.view.read(|state| state.topic_bytes(topic));
+        let Some(excess) = rules::excess(bytes, limit) else { return Ok(false) };
 
         // The oldest messages go first, whichever queues they are in.
-        let max_messages = usize::try_from(MAX_MESSAGES_PER_COMMAND).expect("it is small");
-        let ends = self.ops.view.oldest_entries(topic, excess, max_messages)?;
-        let more = !ends.is_empty();
-        expire(&self.ops, topic, ends, Some(EvictionCause::Size)).await?;
+        let heads = self.heads.entry(topic.clone()).or_default();
+        let survey = Survey::of(&ops.view, limits, heads).await?;
+        let end_of = |queue| survey.evictable.get(&queue).copied().unwrap_or(QueueOffset(0));
+        let most = usize::try_from(MAX_MESSAGES_PER_COMMAND).expect("it is small");
+        let ends = ops.view.read(|state| state.oldest_of(topic, excess, most, end_of));
+        let ends = ends.map_err(|failure| error::store(&failure))?;
 
+        // Once the consumers are caught up with, the next round can wait for them.
+        let more = ends.iter().any(|(queue, end)| *end < end_of(*queue))
+            || limits.protection.expires_unread && !ends.is_empty();
+        expire(ops, topic, ends, Some(EvictionCause::Size)).await?;
+
+        let is_over = ops.view.read(|state| state.topic_bytes(topic)) > limit;
+        if is_over && limits.may_be_refused() && survey.backlog_of(bytes) > limit {
+            let backlog = ops.describe_backlog(limits, &survey, heads).await?;
+            let reason = format!("{}; {backlog}", refusal::topic_limit(limits));
+            reasons.by_topic.insert(topic.clone(), reason.into());
+        }
         Ok(more)
     }
 
-    /// Deletes the transactions that have been parked for their topic's retention time. Returns
-    /// whether more may be left.
-    async fn expire_parked(&self, rules: &Rules, topics: &[TopicLimits]) -> Result<bool, Error> {
+    /// Deletes the transactions that have been parked for their topic's retention time, if the topic
+    /// gives up its unread messages. Returns whether more may be left.
+    async fn expire_parked(&self, round: &Round) -> Result<bool, Error> {
         let view = &self.ops.view;
-        if view.unresolved().parked == 0 {
+        let expiring = round.topics.iter().filter(|limits| limits.protection.expires_unread);
+        let retention_ms: HashMap<&Topic, u64> =
+            expiring.map(|limits| (&limits.topic, limits.retention.ms)).collect();
+        if retention_ms.is_empty() || view.unresolved().parked == 0 {
             return Ok(false);
         }
 
-        // A topic that was created during this round has no limits yet, and loses nothing.
-        let retention_ms: HashMap<&Topic, u64> =
-            topics.iter().map(|limits| (&limits.topic, limits.retention.ms)).collect();
-        let until = |topic: &Topic| rules.parked_until(topic, *retention_ms.get(topic)?);
+        let until = |topic: &Topic| round.rules.parked_until(topic, *retention_ms.get(topic)?);
         let transactions = view.parked_before(MAX_TRANSACTIONS_PER_COMMAND, until);
         if transactions.is_empty() {
             return Ok(false);
@@ -342,5 +325,159 @@ impl Task {
         let command = Command::ExpireTransactions(ExpireTransactions { transactions });
         self.ops.replica.propose(&command, Instant::now() + PROPOSAL_TIMEOUT).await?;
         Ok(true)
+    }
+
+    fn disks(&mut self) -> Disks {
+        let replica = &self.ops.replica;
+        let log_bytes = self.sizes.as_reported(replica.log_bytes(), Instant::now());
+        Disks { excess: replica.disk.excess(), room: replica.disk.room(), log_bytes }
+    }
+
+    /// Chooses the step against a shortage, and adds the topics that it stops to `reasons`.
+    async fn plan(
+        &mut self,
+        round: &Round,
+        log: &Log,
+        shortage: Option<Shortage>,
+        reasons: &mut Reasons,
+    ) -> Result<Option<Step>, Error> {
+        let ops = Arc::clone(&self.ops);
+        self.is_evicting &= shortage.is_some();
+        self.is_exhausted &= shortage.is_some();
+        let is_full = ops.replica.disk.is_full();
+        if shortage.is_none() && !is_full {
+            return Ok(None);
+        }
+
+        // Each topic with its backlog on the disk, largest first.
+        let mut surveys = Vec::with_capacity(round.topics.len());
+        for limits in &round.topics {
+            let heads = self.heads.entry(limits.topic.clone()).or_default();
+            let survey = Survey::of(&ops.view, limits, heads).await?;
+            let backlog = survey.backlog_of(ops.view.retained_of(&limits.topic).bytes);
+            surveys.push((limits, survey, backlog));
+        }
+        surveys.sort_by_key(|(.., backlog)| std::cmp::Reverse(*backlog));
+
+        let oldest = surveys.iter().filter_map(|(_, survey, _)| survey.oldest_removable).min();
+        let cost_of = |base| ops.view.read(|state| state.relocation_bytes(base));
+        let step = shortage
+            .map(|shortage| log.next_step(shortage, oldest, cost_of, &self.failed_compactions));
+
+        // Other topics' evictions go on beside a refusal, which therefore lasts to the shortage's end.
+        self.is_exhausted |= matches!(step, Some(Step::Refuse(_)));
+        let limit = match shortage {
+            Some(Shortage { cause: EvictionCause::Size, .. }) if !is_full => {
+                refusal::log_limit(round.rules.settings.bytes)
+            }
+            Some(_) | None => ops.replica.disk_shortage(),
+        };
+        let room =
+            shortage.filter(|_| self.is_exhausted).map_or(u64::MAX, |shortage| shortage.room);
+
+        // A backlog within the newest segments is not worth naming, since they always stay.
+        for (rank, (limits, survey, backlog)) in surveys.iter().enumerate() {
+            let is_refused = *backlog > room && limits.may_be_refused();
+            let is_cause = is_full && rank == 0 && *backlog >= log.segment_size;
+            if !is_refused && !is_cause {
+                continue;
+            }
+
+            let heads = self.heads.entry(limits.topic.clone()).or_default();
+            let backlog = ops.describe_backlog(limits, survey, heads).await?;
+            let reason: Arc<str> = format!("{limit}; {backlog}").into();
+            if is_cause && ops.may_name_others() {
+                reasons.full_disk = Some(Arc::clone(&reason));
+            }
+            if limits.may_be_refused() {
+                reasons.by_topic.entry(limits.topic.clone()).or_insert(reason);
+            }
+        }
+
+        Ok(step)
+    }
+
+    /// Takes a step against a shortage, or without one releases old dead segments. Returns whether it
+    /// may have freed space.
+    async fn free_space(
+        &mut self,
+        round: &Round,
+        log: &Log,
+        step: Option<(Shortage, Step)>,
+    ) -> Result<bool, Error> {
+        // Tiered topics are offloaded, and the others wait for that: until then no segment is freed.
+        let evict_before = match step {
+            Some((_, Step::Evict(time))) if !round.lacks_tier => Some(time),
+            Some(_) | None => None,
+        };
+        let evict_before =
+            pressure::offload_first(&self.ops.view, &round.topics, evict_before).await?;
+
+        if matches!(step, None | Some((_, Step::Refuse(None)))) {
+            self.failed_compactions.clear();
+        }
+
+        // A disk can be full without a shortage, if `log.disk_high` is 100. No dead segment waits then.
+        let is_full = self.ops.replica.disk.is_full();
+        let now = if is_full { Timestamp(u64::MAX) } else { self.ops.view.now() };
+        match step {
+            None => match log.routine_release(now) {
+                Some(below) => self.release(below).await.map(|()| false),
+                None => Ok(false),
+            },
+            Some((_, Step::Release(below))) => self.release(below).await.map(|()| true),
+            Some((_, Step::Compact(base) | Step::Refuse(Some(base)))) => {
+                let moved = relocate::compact(&self.ops, base).await;
+                if !matches!(moved, Ok(1..)) {
+                    self.failed_compactions.insert(base);
+                }
+                Ok(moved? > 0)
+            }
+            Some((shortage, Step::Evict(_))) => match evict_before {
+                Some(before) => self.evict(round, shortage.cause, before).await,
+                None => Ok(false),
+            },
+            Some((_, Step::Refuse(None))) => Ok(false),
+        }
+    }
+
+    async fn release(&self, below: LogOffset) -> Result<(), Error> {
+        let command = Command::ReleaseSegments(ReleaseSegments { below });
+        self.ops.replica.administer(&command, Instant::now() + PROPOSAL_TIMEOUT).await
+    }
+
+    /// Evicts the consumed messages that entered their queues before a time. Returns whether there
+    /// were any.
+    async fn evict(
+        &mut self,
+        round: &Round,
+        cause: EvictionCause,
+        before: Timestamp,
+    ) -> Result<bool, Error> {
+        if !std::mem::replace(&mut self.is_evicting, true) {
+            let limit = match cause {
+                EvictionCause::Disk => "log.disk_high of a majority",
+                EvictionCause::Size | EvictionCause::Time => "log.retention_bytes",
+            };
+            warn!(
+                "{limit} exceeded; deleting the oldest messages before they expire, as far as they are consumed or given up"
+            );
+        }
+
+        let bounds = ExpiryBounds { keep_since: before, first_before: before };
+        let mut trimmed = Trimmed::default();
+        for limits in &round.topics {
+            let TopicLimits { topic, protection, .. } = limits;
+            let trim = Trim { topic, protection, bounds, cause };
+
+            // The queues of a tiered topic are spared, since their old messages have been offloaded.
+            if !limits.is_tiered(&self.ops.view) {
+                trimmed |=
+                    trim.queues(&self.ops, self.heads.entry(topic.clone()).or_default()).await?;
+            }
+            trimmed |= trim.lite_topics(&self.ops, None).await?;
+        }
+
+        Ok(trimmed.has_deleted)
     }
 }

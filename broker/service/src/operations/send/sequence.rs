@@ -84,11 +84,9 @@ impl SendOps {
         results
     }
 
-    /// Admits a send if the disks and `limits.send_bytes` have room.
+    /// Admits a send if the log and `limits.send_bytes` have room.
     fn admit(&self, submission: &Submission<'_>) -> Result<Lease, Error> {
-        if self.replica.disk.is_full() {
-            return Err(Error::Overloaded(Bound::Disk));
-        }
+        self.replica.check_space(&submission.target.topic)?;
 
         let bytes = submission.messages.iter().map(|incoming| incoming.message.bytes.len()).sum();
         self.send_budget.take(bytes).ok_or(Error::Overloaded(Bound::SendBytes))

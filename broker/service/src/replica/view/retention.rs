@@ -1,18 +1,13 @@
 //! Reads retention statistics and expired messages from this node's state.
 
-use std::ops::Range;
-
-use proto::{QueueId, QueueOffset, Timestamp, Topic};
+use proto::{Timestamp, Topic};
 use raft::LogOffset;
 
 use super::log::View;
 use crate::machine::{
-    ExpiryBounds, LiveRefs, MessageLocation, ReferenceCursor, Retention, RetentionStats, TopicState,
+    LiveRefs, MessageLocation, ReferenceCursor, Retention, RetentionStats, TopicState,
 };
 use crate::replica::error::{Error, store};
-
-/// The cached first message of a queue: its offset, and when it entered the queue.
-pub type Head = Option<(QueueOffset, Timestamp)>;
 
 impl View {
     /// A topic's retention setting.
@@ -20,9 +15,9 @@ impl View {
         self.state.read().topic(topic).map(TopicState::retention).unwrap_or_default()
     }
 
-    /// Every topic with its retention setting and number of queues.
-    pub(crate) fn topic_retentions(&self) -> Vec<(Topic, Retention, u32)> {
-        self.list_topics(|topic| [(topic.name().clone(), topic.retention(), topic.readable())])
+    /// Every topic with its retention setting.
+    pub(crate) fn topic_retentions(&self) -> Vec<(Topic, Retention)> {
+        self.list_topics(|topic| [(topic.name().clone(), topic.retention())])
     }
 
     /// Retention statistics of the log.
@@ -40,48 +35,7 @@ impl View {
         self.state.read().segment_started(base)
     }
 
-    /// For each queue that is due for trimming, the offset below which all messages have expired,
-    /// covering at most `most` messages. `heads` caches each queue's first message, which is read
-    /// again only when it has changed.
-    pub(crate) fn find_expired(
-        &self,
-        topic: &Topic,
-        queues: Range<u32>,
-        bounds: ExpiryBounds,
-        most: u64,
-        heads: &mut Vec<Head>,
-    ) -> Result<Vec<(QueueId, QueueOffset)>, Error> {
-        let state = self.state.read();
-        let Some(known) = state.topic(topic) else { return Ok(vec![]) };
-        heads.resize(heads.len().max(queues.end as usize), None);
-        let mut found = Vec::new();
-        for queue in queues.map(QueueId) {
-            let Some(held) = known.offsets(queue).filter(|held| !held.is_empty()) else { continue };
-            let head = &mut heads[queue.0 as usize];
-            if head.is_none_or(|(offset, _)| offset != held.start) {
-                let time =
-                    state.entry_time(topic, queue, held.start).map_err(|error| store(&error))?;
-                *head = time.map(|time| (held.start, time));
-            }
-            if head.is_some_and(|(_, visible)| visible < bounds.first_before) {
-                let to = state.older_than(topic, queue, bounds.keep_since, most);
-                found.extend(to.map_err(|error| store(&error))?.map(|to| (queue, to)));
-            }
-        }
-        Ok(found)
-    }
-
-    /// See [`crate::machine::State::oldest_of`].
-    pub(crate) fn oldest_entries(
-        &self,
-        topic: &Topic,
-        excess: u64,
-        most: usize,
-    ) -> Result<Vec<(QueueId, QueueOffset)>, Error> {
-        self.state.read().oldest_of(topic, excess, most).map_err(|error| store(&error))
-    }
-
-    /// See [`crate::machine::State::parked_before`].
+    /// Up to `most` transactions that were parked before `until(topic)`.
     pub fn parked_before(
         &self,
         most: usize,

@@ -12,7 +12,7 @@ impl State {
         let mut fold = DigestHasher(0).word(self.core.stamp.0).word(self.catalog.topics_version);
         fold = self.fold_topics(fold);
         fold = self.fold_consumer_groups(fold);
-        fold = self.fold_subscriptions(fold);
+        fold = self.absences.fold(self.fold_subscriptions(fold));
         for ((topic, queue), next) in &self.dead_letters.redriven {
             fold = fold.word(topic.0.into()).word(queue.0.into()).word(next.0);
         }
@@ -106,6 +106,9 @@ impl State {
             fold = fold.word(group.0.into()).word(topic.0.into());
             if let Some(since) = subscription.since {
                 fold = fold.word(since.0);
+            }
+            if subscription.is_kept {
+                fold = fold.word(1);
             }
             if let Some(finished) = subscription.finished {
                 fold = fold.word(finished.version).word(finished.reset);

@@ -19,8 +19,9 @@ use crate::machine::catalog::commands::settings::Setting;
 use crate::machine::catalog::commands::spec::{Route, RouteKeys, Versioned};
 use crate::machine::catalog::commands::topics::QueueCounts;
 use crate::machine::catalog::{
-    DeleteGroup, DeleteTopic, GroupConfig, PutGroup, PutLiveSetting, PutQuota, PutRetention,
-    PutSetting, PutTopic, PutTopicSpec, Quota, QuotaTarget, SwitchGroup, TopicConfig,
+    AddSubscriptions, DeleteGroup, DeleteTopic, GroupConfig, PutGroup, PutLiveSetting, PutQuota,
+    PutRetention, PutSetting, PutTopic, PutTopicSpec, Quota, QuotaTarget, Subscribe, SwitchGroup,
+    TopicConfig,
 };
 use crate::machine::dead_letters::{
     DeadLetterExpired, FailureCommand, Redrive, RedriveToGroup, ResendMessage, SendBack,
@@ -33,7 +34,10 @@ use crate::machine::pop::commands::{Pick, Redelivery};
 use crate::machine::queues::{Append, NewMessage, Retry};
 use crate::machine::replay::{CloseQueues, RecordDeletion, RetireTopic};
 use crate::machine::retention::commands::RelocatedMessage;
-use crate::machine::retention::{Expire, Reference, Relocate};
+use crate::machine::retention::{
+    Expire, ExpireUnread, ForgetTopic, KeepUnread, RecordActivity, Reference, ReleaseSegments,
+    Relocate,
+};
 use crate::machine::rollouts::UpdateSetAside;
 use crate::machine::rollouts::commands::SetAsideAction;
 use crate::machine::subscriptions::commands::RequeuedDelivery;
@@ -503,4 +507,31 @@ fn commands_of_level_3() {
         "6e 0000000000000008 0e 0a0161 1009 1a07 0a030a0173 1001",
     );
     assert_eq!(table::level_of(0x6e), 3);
+}
+
+#[test]
+fn commands_of_level_12() {
+    let group = || "g".parse().unwrap();
+    let topic = || "t".parse().unwrap();
+
+    let release = ReleaseSegments { below: LogOffset(258) };
+    check(&Command::ReleaseSegments(release), "e0 0000000000000102");
+
+    let expire = Expire { topic: topic(), queue: QueueId(1), to: QueueOffset(2) };
+    check(
+        &Command::ExpireUnread(ExpireUnread { expire, unread: vec![(group(), 3)] }),
+        "e1 0001 74 00000001 0000000000000002 0001 0001 67 0000000000000003",
+    );
+
+    let subscribe = Subscribe { group: group(), topic: topic(), since: Timestamp(4) };
+    let keep = KeepUnread(AddSubscriptions(vec![subscribe]));
+    check(&Command::KeepUnread(keep), "e2 0001 0001 67 0001 74 0000000000000004");
+
+    let forget = ForgetTopic { group: group(), topic: topic() };
+    check(&Command::ForgetTopic(forget), "e3 0001 67 0001 74");
+
+    let activity = RecordActivity { groups: vec![(group(), Timestamp(5))] };
+    check(&Command::RecordActivity(activity), "e4 0001 0001 67 0000000000000005");
+
+    assert_eq!([0xe0, 0xe1, 0xe2, 0xe3, 0xe4].map(table::level_of), [12; 5]);
 }

@@ -35,7 +35,9 @@ use crate::machine::placement::commands::{
 use crate::machine::pop::{Pop, PopFifo, PopInRollout};
 use crate::machine::queues::{Append, AppendManyKeys};
 use crate::machine::replay::{CloseQueues, PutFilters, RecordDeletion, RetireTopic};
-use crate::machine::retention::{Expire, ReleaseSegments, Relocate};
+use crate::machine::retention::{
+    Expire, ExpireUnread, ForgetTopic, KeepUnread, RecordActivity, ReleaseSegments, Relocate,
+};
 use crate::machine::rollouts::{PutRollout, UpdateSetAside};
 use crate::machine::state::State;
 use crate::machine::subscriptions::{
@@ -235,6 +237,10 @@ commands! {
         PutFormerReaders(PutFormerReaders): tag 222, level 11 => s.put_former_readers(c);
         SkipRetries(SkipRetries): tag 223, level 11 => s.dead_letter_applier().skip_retries(&c);
         ReleaseSegments(ReleaseSegments): tag 224, level 12 => s.release_segments(c);
+        ExpireUnread(ExpireUnread): tag 225, level 12 => s.expire_unread(at, &c)?;
+        KeepUnread(KeepUnread): tag 226, level 12 => s.keep_unread(&c);
+        ForgetTopic(ForgetTopic): tag 227, level 12 => s.forget_topic(at, &c);
+        RecordActivity(RecordActivity): tag 228, level 12 => s.record_activity(&c);
     }
 }
 

@@ -167,7 +167,9 @@ fn offloaded_messages_expire_an_object_at_a_time() {
         script.state.older_than(&topic(), QUEUE, Timestamp(time), 9).unwrap().map(|offset| offset.0)
     };
     assert_eq!([20, 21, 50, 51, 61].map(end), [None, Some(3), Some(3), Some(6), Some(7)]);
-    assert_eq!(script.state.oldest_of(&topic(), 29, 9).unwrap(), [(QUEUE, QueueOffset(3))]);
+    let oldest = |end| script.state.oldest_of(&topic(), 29, 9, |_| QueueOffset(end)).unwrap();
+    assert_eq!(oldest(9), [(QUEUE, QueueOffset(3))]);
+    assert_eq!(oldest(2), [], "the first object has an unread message");
     expire(&mut script, 5);
     assert_eq!((script.state.tier.live_objects(), script.state.tier.dropped_objects()), (1, 1));
 }
@@ -185,7 +187,8 @@ fn a_copy_counts_against_no_size_limit_before_or_after_its_offload() {
     script.appends(0, &[message("hello")]);
     let check = |script: &Script| {
         assert_eq!(script.state.topic_bytes(&topic()), 10);
-        assert_eq!(script.state.oldest_of(&topic(), 10, 9).unwrap(), [(QUEUE, QueueOffset(12))]);
+        let oldest = script.state.oldest_of(&topic(), 10, 9, |_| QueueOffset(u64::MAX));
+        assert_eq!(oldest.unwrap(), [(QUEUE, QueueOffset(12))]);
     };
     check(&script);
 

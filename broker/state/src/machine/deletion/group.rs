@@ -34,6 +34,7 @@ impl State {
         self.rollouts.remove_group(&mut self.core.batch, &c.group);
 
         // 3. Remove the records under its id, and the group itself.
+        self.absences.remove_group(&mut self.core.batch, id);
         self.catalog.lite.remove_group(id);
         self.catalog.group_options.remove(&mut self.core.batch, id.0);
         self.catalog.groups.remove(id);

@@ -43,6 +43,7 @@ impl State {
         }
 
         // 4. Remove the other records under its id, and then the topic itself.
+        self.absences.remove_topic(&mut self.core.batch, id);
         self.catalog.lite.topics.remove(&id);
         self.catalog.topic_options.remove(&mut self.core.batch, id.0);
         self.catalog.other_hosts.remove(&mut self.core.batch, id.0);

@@ -109,7 +109,8 @@ fn retention_trims_an_active_lite_topic_and_deletes_an_idle_one() {
     }));
     let script = script.restarted();
     assert_eq!(scan(&script), Expiry { to_delete: vec![b], to_trim: vec![], next: None });
-    assert_eq!(script.state.oldest_of(&topic(), 1, 10).unwrap(), [(b, QueueOffset(1))]);
+    let oldest = script.state.oldest_of(&topic(), 1, 10, |_| QueueOffset(u64::MAX));
+    assert_eq!(oldest.unwrap(), [(b, QueueOffset(1))]);
 }
 
 #[test]

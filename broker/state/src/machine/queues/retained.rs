@@ -212,6 +212,10 @@ impl Retained {
         self.segments.iter().map(|(base, live)| (*base, *live))
     }
 
+    pub(crate) fn of_segment(&self, base: LogOffset) -> LiveRefs {
+        self.segments.get(&base).copied().unwrap_or_default()
+    }
+
     /// Topics with references into a segment.
     pub(crate) fn topics_of(&self, base: LogOffset) -> impl Iterator<Item = (TopicId, LiveRefs)> {
         let rows = self.rows.iter().filter(move |((_, of), _)| *of == base);

@@ -1,11 +1,12 @@
-//! Retention commands: message relocation and expiry of parked transactions.
+//! Retention commands: expiry, relocation, and the consumer groups that hold messages.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use commitlog::position::LogOffset;
-use proto::{QueueId, QueueOffset, Topic};
+use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::machine::base::codec::count_u16;
 use crate::machine::base::{DecodeError, Encoding, Field, Input, TimerId, layout};
+use crate::machine::catalog::AddSubscriptions;
 
 /// Rewrites messages at the end of the log, so that their old segments can be deleted. Returns
 /// `Outcome::Carried`.
@@ -113,12 +114,45 @@ pub struct ReleaseSegments {
     pub below: LogOffset,
 }
 
-impl Encoding for ReleaseSegments {
-    fn encode(&self, out: &mut BytesMut) {
-        out.put_u64(self.below.0);
-    }
+layout!(struct ReleaseSegments { below });
 
-    fn decode(input: &mut Input) -> Result<Self, DecodeError> {
-        Ok(Self { below: LogOffset(input.u64()?) })
-    }
+/// An [`Expire`] of messages that consumer groups have not consumed, which it counts for them.
+/// Returns `Outcome::Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExpireUnread {
+    pub expire: Expire,
+    /// The unread messages of each consumer group. At most [`MAX_LISTED_GROUPS`].
+    pub unread: Vec<(ConsumerGroup, u64)>,
 }
+
+layout!(struct ExpireUnread { expire, unread });
+
+/// Maximum number of consumer groups in one command.
+pub const MAX_LISTED_GROUPS: usize = 4096;
+
+/// An [`AddSubscriptions`] whose consumer groups wait for all messages of their topics until they have
+/// an offset. Returns `Outcome::Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeepUnread(pub AddSubscriptions);
+
+layout!(struct KeepUnread { 0 });
+
+/// Removes a consumer group's offsets and deliveries in one topic. The topic's present messages then
+/// count as consumed by it. Returns `Outcome::Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ForgetTopic {
+    pub group: ConsumerGroup,
+    pub topic: Topic,
+}
+
+layout!(struct ForgetTopic { group, topic });
+
+/// Records when consumer groups last had a member. Unknown groups are ignored. Returns
+/// `Outcome::Done`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordActivity {
+    /// At most [`MAX_LISTED_GROUPS`].
+    pub groups: Vec<(ConsumerGroup, Timestamp)>,
+}
+
+layout!(struct RecordActivity { groups });

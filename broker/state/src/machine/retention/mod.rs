@@ -2,7 +2,11 @@
 
 pub(crate) mod commands;
 mod expire;
+mod readers;
 mod release;
 mod relocate;
 
-pub(crate) use commands::{Expire, Reference, ReleaseSegments, Relocate};
+pub(crate) use commands::{
+    Expire, ExpireUnread, ForgetTopic, KeepUnread, RecordActivity, Reference, ReleaseSegments,
+    Relocate,
+};

@@ -208,7 +208,7 @@ impl RolloutEditor<'_> {
         }
     }
 
-    fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.put_filters(FilterList::default());
 
         let Some(rollout) = self.rollout() else { return };

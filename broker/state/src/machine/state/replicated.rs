@@ -25,6 +25,7 @@ use crate::machine::queues::retained::Retained;
 use crate::machine::queues::{self, Queues};
 use crate::machine::rollouts::Rollouts;
 use crate::machine::subscriptions::Subscriptions;
+use crate::machine::subscriptions::absences::Absences;
 use crate::machine::tier::TierState;
 use crate::machine::timers::{self, Timers};
 use crate::machine::traffic::state::Traffic;
@@ -59,6 +60,7 @@ pub struct State {
     pub timers: Timers,
     pub transactions: Transactions,
     pub subscriptions: Subscriptions,
+    pub(in crate::machine) absences: Absences,
     pub(in crate::machine) dead_letters: DeadLetters,
     pub(in crate::machine) restore_points: RestorePoints,
     pub forks: Forks,
@@ -107,6 +109,7 @@ impl State {
             timers: Timers::load(&*kv)?,
             transactions: Transactions::load(&*kv)?,
             subscriptions: Subscriptions::load(&*kv, level, limits)?,
+            absences: Absences::load(&*kv)?,
             dead_letters: DeadLetters::load(&kv)?,
             restore_points: offsets::keys::load(&*kv)?,
             forks: Forks::load(&*kv)?,

@@ -3,6 +3,7 @@
 //! `state` holds progress and budgets, `in_flight` the records of one subscription, and
 //! `blocks` their order within message groups. Most other files apply one command each.
 
+pub(crate) mod absences;
 mod ack;
 pub(crate) mod blocks;
 mod change_invisible;

@@ -47,9 +47,19 @@ pub struct Subscription {
     /// See `Subscribe::since`. `None` if it began with a pop or a commit.
     pub since: Option<Timestamp>,
     pub(crate) finished: Option<Finished>,
+    /// Whether an offset has been set in any queue. It is not part of the digest, because it outlasts
+    /// a deleted lite topic only until a restart.
+    has_offset: bool,
+    /// Whether `KeepUnread` has named it.
+    pub(crate) is_kept: bool,
 }
 
 impl Subscription {
+    /// Whether the consumer group waits for the topic's messages, unlike a reader that never commits.
+    pub fn has_position(&self) -> bool {
+        self.has_offset || self.is_kept
+    }
+
     pub(crate) fn of(&self, queue: QueueId) -> Progress {
         let known = self.progress.get(queue.0 as usize).or_else(|| self.sparse.get(&queue));
         known.copied().unwrap_or_default()
@@ -127,6 +137,8 @@ pub struct Subscriptions {
     by_topic: BTreeSet<(TopicId, ConsumerGroupId)>,
     /// Subscriptions removed since the state was opened.
     ended: u64,
+    /// Subscriptions that have got a position since the state was opened.
+    positioned: u64,
     clients: Clients,
     /// In-flight entries of all consumer groups, and of each that has any.
     entries: usize,
@@ -142,6 +154,7 @@ impl Subscriptions {
     pub(crate) fn load(kv: &dyn Kv, level: u32, limits: Limits) -> Result<Self, store::Error> {
         let mut all = Self { limits, ..Self::default() };
         keys::subscription::load(kv, |group, topic, since| all.add(group, topic, since))?;
+        keys::subscription::load_kept(kv, |group, topic| all.keep(group, topic))?;
         keys::handover::load(kv, |group, topic, finished| {
             all.put_finished(group, topic, finished);
         })?;
@@ -182,6 +195,26 @@ impl Subscriptions {
         self.get_or_add(group, topic).since = Some(since);
     }
 
+    pub(crate) fn keep(&mut self, group: ConsumerGroupId, topic: TopicId) {
+        self.get_or_add(group, topic).is_kept = true;
+        self.positioned += 1;
+    }
+
+    /// A queue's progress, which from now on counts as an offset.
+    fn known_progress(&mut self, place: keys::progress::ProgressKey) -> &mut Progress {
+        let (group, topic, queue) = place;
+        let subscription = self.map.entry((group, topic)).or_insert_with(|| {
+            self.by_topic.insert((topic, group));
+            Subscription::default()
+        });
+        self.positioned += u64::from(!subscription.has_offset);
+        subscription.has_offset = true;
+
+        let progress = subscription.of_mut(queue);
+        progress.known = true;
+        progress
+    }
+
     pub(crate) fn put_finished(
         &mut self,
         group: ConsumerGroupId,
@@ -204,9 +237,10 @@ impl Subscriptions {
         &self.map
     }
 
-    /// Grows whenever a subscription begins or ends. It is not the same on all replicas.
+    /// Grows whenever a subscription begins, gets a position or ends. It is not the same on all
+    /// replicas.
     pub(crate) fn version(&self) -> u64 {
-        self.map.len() as u64 + 2 * self.ended
+        self.map.len() as u64 + 2 * self.ended + self.positioned
     }
 
     pub(crate) fn set_level(&mut self, level: u32) {
@@ -298,7 +332,9 @@ impl Subscriptions {
         // Remove an empty subscription, because a restart would not restore it. Write first:
         // `write` skips removed subscriptions.
         let is_empty = subscription.progress().next().is_none() && subscription.resets.is_empty();
-        if is_empty && subscription.since.is_none() && subscription.finished.is_none() {
+        let has_record =
+            subscription.since.is_some() || subscription.finished.is_some() || subscription.is_kept;
+        if is_empty && !has_record {
             self.write(batch);
             self.end(group, topic);
         }
@@ -344,10 +380,9 @@ impl Subscriptions {
         queue: QueueId,
         next: QueueOffset,
     ) {
-        let progress = self.get_or_add(group, topic).of_mut(queue);
+        let progress = self.known_progress((group, topic, queue));
         assert!(progress.next <= next, "progress went back from {} to {next}", progress.next);
         progress.next = next;
-        progress.known = true;
     }
 
     /// The next offset of a consumer group, and whether it has ever been set.
@@ -395,10 +430,9 @@ impl Subscriptions {
         queue: QueueId,
         reset: Reset,
     ) {
-        let progress = self.get_or_add(group, topic).of_mut(queue);
+        let progress = self.known_progress((group, topic, queue));
         assert_eq!(progress.in_flight, 0, "what was in flight has ended");
         progress.next = reset.to;
-        progress.known = true;
         self.put_reset(group, topic, queue, reset);
     }
 

@@ -14,9 +14,13 @@ mod repeated_timers;
 mod repeats;
 pub(crate) mod retention;
 mod rollouts;
+pub(crate) mod segments;
 mod tickets;
 mod tier;
 pub(crate) mod timers;
 mod trace;
 pub(crate) mod transactions;
 mod unread;
+pub(crate) mod waiters;
+#[cfg(test)]
+mod waiters_test;

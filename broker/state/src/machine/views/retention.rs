@@ -9,6 +9,7 @@ use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use super::tier::MAX_EXPIRED_OBJECTS;
 use crate::machine::base::TimerId;
+use crate::machine::catalog::TopicState;
 use crate::machine::queues::QueueEntry;
 use crate::machine::queues::keys::retained::LiveRefs;
 use crate::machine::retention::Reference;
@@ -170,8 +171,8 @@ impl State {
     }
 
     /// The offsets up to which a topic's queues must expire, oldest messages first, to free at
-    /// least `excess` bytes. Covers at most `most` messages. While there are offloaded messages, it
-    /// covers the whole objects within `excess` instead.
+    /// least `excess` bytes. Covers at most `most` messages, and none from `end_of` its queue on.
+    /// While there are offloaded messages, it covers the whole objects within `excess` instead.
     ///
     /// # Errors
     /// The store failed.
@@ -180,18 +181,23 @@ impl State {
         topic: &Topic,
         excess: u64,
         most: usize,
+        end_of: impl Fn(QueueId) -> QueueOffset,
     ) -> Result<Vec<(QueueId, QueueOffset)>, store::Error> {
         const LITE_TOPICS: usize = 1024;
         let Some((id, known)) = self.catalog.topics.find(topic) else { return Ok(vec![]) };
         if !self.tier.cold(id).is_empty() {
-            return self.oldest_offloaded(id, excess);
+            return self.oldest_offloaded(id, excess, end_of);
         }
-        let read = |queue, from| self.counted_entries(id, queue, from);
+        let read = |queue, from| {
+            let mut page = self.counted_entries(id, queue, from)?;
+            page.retain(|entry| entry.offset < end_of(queue));
+            Ok::<_, store::Error>(page)
+        };
         let mut pages = BTreeMap::new();
         let mut oldest = BTreeSet::new();
         // Read only the oldest lite topics, and stop at the age of the first one that is left out.
-        let mut lite: Vec<_> =
-            known.lite().iter().map(|(queue, lite)| (lite.first, queue)).collect();
+        let lite = known.lite().iter().filter(|(queue, lite)| lite.head.min < end_of(*queue));
+        let mut lite: Vec<_> = lite.map(|(queue, lite)| (lite.first, queue)).collect();
         let until = (lite.len() > LITE_TOPICS).then(|| lite.select_nth_unstable(LITE_TOPICS).1.0);
         let lite = lite.into_iter().take(LITE_TOPICS).map(|(_, queue)| queue);
         for queue in (0..known.readable()).map(QueueId).chain(lite) {
@@ -285,19 +291,6 @@ impl State {
         (base < end && is_sparse(base, live) && (alone || pressed)).then_some((base, live))
     }
 
-    /// Up to `most` transactions that were parked before `until(topic)`.
-    pub fn parked_before(
-        &self,
-        most: usize,
-        until: impl Fn(&Topic) -> Option<Timestamp>,
-    ) -> Vec<u64> {
-        let old = self.transactions.iter().filter(|(_, half)| {
-            let until = until(self.catalog.topics.get(half.topic).name());
-            until.is_some_and(|time| half.is_parked_before(time))
-        });
-        old.map(|(number, _)| number).take(most).collect()
-    }
-
     /// Scans about `most` candidates for references into the segment at `base`. Returns the
     /// references found and the cursor to resume from.
     ///
@@ -318,6 +311,45 @@ impl State {
             ReferenceCursor::Timer(from) => self.timers_in(base, from, most, &mut found)?,
             ReferenceCursor::Done => ReferenceCursor::Done,
         };
+        Ok((found, next))
+    }
+
+    /// Like [`Self::references_in`], but only for the entries that entered their queues while the
+    /// segment was written. These are usually all, and the scan then skips the rest of a long queue.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn contemporary_references_in(
+        &self,
+        base: LogOffset,
+        from: ReferenceCursor,
+        most: usize,
+    ) -> Result<(Vec<MessageLocation>, ReferenceCursor), store::Error> {
+        let (id, queue, mut offset) = match from {
+            ReferenceCursor::Half(_) => return Ok((Vec::new(), self.next_topic(base, TopicId(0)))),
+            ReferenceCursor::Entry(id, queue, offset) => (id, queue, offset),
+            ReferenceCursor::Timer(_) | ReferenceCursor::Done => {
+                return Ok((Vec::new(), ReferenceCursor::Done));
+            }
+        };
+
+        let name = self.catalog.topics.find_id(id).map(TopicState::name);
+        if let Some((name, started)) = name.zip(self.segment_started(base))
+            && offset == QueueOffset(0)
+        {
+            offset = self.older_than(name, queue, started, u64::MAX)?.unwrap_or_default();
+        }
+
+        let mut found = Vec::new();
+        let mut next = self.entries_in(base, id, queue, offset, most, &mut found)?;
+
+        let ended = self.segment_started(base + self.queues.retained.segment());
+        if let (ReferenceCursor::Entry(_, _, offset @ QueueOffset(1..)), Some(name)) = (next, name)
+            && ended.is_some()
+            && self.entry_time(name, queue, offset)? > ended
+        {
+            next = ReferenceCursor::Entry(id, QueueId(queue.0 + 1), QueueOffset(0));
+        }
         Ok((found, next))
     }
 
@@ -430,12 +462,16 @@ mod tests {
         for n in 0..200 {
             script.at(n).appends(u32::from(n % 3 == 0), &[message("12345")]);
         }
-        let oldest = |excess| script.state.oldest_of(&topic(), excess, 150).unwrap();
+        let unbounded = |_| QueueOffset(u64::MAX);
+        let oldest = |excess| script.state.oldest_of(&topic(), excess, 150, unbounded).unwrap();
         let at = |queue, offset| (QueueId(queue), QueueOffset(offset));
         assert_eq!(oldest(0), []);
         assert_eq!(oldest(1), [at(1, 1)]);
         assert_eq!(oldest(11), [at(0, 2), at(1, 1)]);
         assert_eq!(oldest(9999), [at(0, 100), at(1, 50)], "no more than was asked for");
+        let bounded =
+            script.state.oldest_of(&topic(), 50, 150, |queue| QueueOffset(queue.0.into()));
+        assert_eq!(bounded.unwrap(), [at(1, 1)]);
         let older = |since, most| {
             script.state.older_than(&topic(), QueueId(1), Timestamp(since), most).unwrap()
         };
@@ -464,6 +500,28 @@ mod tests {
             "six are more than a 190th"
         );
         assert!(script.state.relocation_candidate(190, true).is_some());
+    }
+
+    #[test]
+    fn a_scan_of_a_segment_s_own_time_skips_the_rest_of_a_queue() {
+        let mut script = Script::with_queues(1);
+        for time in 1..=50 {
+            script.at(time).appends(0, &[message("a"), message("b")]);
+        }
+
+        let mut cursor = ReferenceCursor::BEGIN;
+        let mut found = Vec::new();
+        let mut steps = 0;
+        while cursor != ReferenceCursor::Done {
+            let base = LogOffset(25_000);
+            let (more, next) = script.state.contemporary_references_in(base, cursor, 2).unwrap();
+            found.extend(more.iter().map(|location| location.position.0 / 1000));
+            cursor = next;
+            steps += 1;
+        }
+
+        assert_eq!(found, [25, 25]);
+        assert!(steps <= 5, "{steps}");
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Queries about offloaded messages that the object records can answer.
 
+use std::ops::Range;
+
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::machine::queues::EntryKey;
@@ -117,16 +119,26 @@ impl State {
         }
     }
 
-    /// The offsets at which the oldest offloaded objects of at most `bytes` in all end.
+    /// The offsets at which the oldest offloaded objects of at most `bytes` in all end. It stops at an
+    /// object that reaches beyond `end_of` a queue.
     pub(super) fn oldest_offloaded(
         &self,
         topic: TopicId,
         mut bytes: u64,
+        end_of: impl Fn(QueueId) -> QueueOffset,
     ) -> Result<Vec<(QueueId, QueueOffset)>, store::Error> {
         let cold = self.tier.cold(topic);
         let mut ends = Vec::new();
         for number in cold.start..cold.end.min(cold.start + MAX_EXPIRED_OBJECTS) {
             let record = self.tier.object(topic, number)?.record;
+            let is_kept = |(queue, offsets): (QueueId, Range<QueueOffset>)| {
+                let min = self.catalog.topics.get(topic).any_head(queue).min;
+                offsets.end > end_of(queue).max(min)
+            };
+            if record.ranges().any(is_kept) {
+                break;
+            }
+
             let mut counted = record.message_bytes;
             for (queue, range) in record.ranges() {
                 let first = range.start.max(self.catalog.topics.get(topic).any_head(queue).min);

@@ -6,6 +6,7 @@ mod filter;
 pub(crate) mod filter_state;
 mod offloaded;
 pub(crate) mod pace;
+mod position;
 pub mod receive;
 mod receive_fifo;
 pub(crate) mod receive_lite;

@@ -209,6 +209,7 @@ impl DeliveryOps {
             return Ok(Some(pending_pop));
         }
         skipped.larger_batch = None;
+        self.ensure_position(poll).await;
         loop {
             // Register first and then scan again, so that no wake-up is missed.
             let Ok(wait) = self.replica.waiting.join(&subscription) else {

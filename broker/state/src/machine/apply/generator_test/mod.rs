@@ -1,6 +1,7 @@
 //! Generates commands: mostly about things that exist, sometimes with extreme values.
 
 mod placement;
+mod retention;
 mod rollouts;
 mod specs;
 mod tier;
@@ -222,6 +223,9 @@ impl Generator<'_> {
     pub(crate) fn command(&mut self) -> Encoded {
         if self.one_in(25) {
             return self.rollout().encode();
+        }
+        if self.one_in(48) {
+            return self.retention().encode();
         }
         match self.random.random_range(0..26) {
             24.. => self.with_message(Self::placement).encode(),

@@ -28,7 +28,8 @@ const BY_TOPIC: [u8; 18] = [
     store::prefix::RETAINED,
 ];
 /// Keys `prefix | consumer group id 4 ..`, including the per-subscription keys.
-const BY_GROUP: [u8; 9] = [
+const BY_GROUP: [u8; 10] = [
+    store::prefix::KEPT_UNREAD,
     store::prefix::HANDOVER,
     store::prefix::SUBSCRIPTION,
     store::prefix::LITE_SUBSCRIPTION,
@@ -40,7 +41,8 @@ const BY_GROUP: [u8; 9] = [
     store::prefix::GROUP_METADATA,
 ];
 /// Keys `prefix | consumer group id 4 | topic id 4 ..`.
-const BY_SUBSCRIPTION: [u8; 5] = [
+const BY_SUBSCRIPTION: [u8; 6] = [
+    store::prefix::KEPT_UNREAD,
     store::prefix::HANDOVER,
     store::prefix::SUBSCRIPTION,
     store::prefix::PROGRESS,

@@ -23,7 +23,7 @@ pub struct LiteQueue {
     pub name: LiteTopic,
     pub head: QueueHead,
     /// When its first retained message was stored, if it has one.
-    pub(crate) first: Timestamp,
+    pub first: Timestamp,
     /// When its last message was stored.
     pub last: Timestamp,
 }

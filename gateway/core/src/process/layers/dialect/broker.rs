@@ -162,7 +162,7 @@ const OPERATING: &[Fixed] = &[
     derived(
         "diskSpaceCleanForciblyRatio",
         Of("log.disk_high"),
-        "messages are evicted above log.disk_high",
+        "consumed messages are evicted above log.disk_high",
     ),
     fixed("allAckInSyncStateSet", "false", "a write is acknowledged once a majority has it"),
     fixed(
