@@ -51,8 +51,8 @@ impl Load {
         }
     }
 
-    /// Waits until the consumer has received everything that is acknowledged now. Retention by size
-    /// deletes unread messages too, so a test that fills the log must not outrun the consumer.
+    /// Waits until the consumer has received everything that is acknowledged now. With
+    /// `log.expire_unread`, a test that fills the log must not outrun the consumer.
     pub async fn catches_up(&self) {
         let bodies =
             |client: &Official, event| client.of(event).into_iter().filter_map(|line| line.body);

@@ -90,7 +90,11 @@ async fn a_pull_below_the_first_message_is_told_where_that_is() {
 
 #[tokio::test]
 async fn a_topic_keeps_its_bytes_and_no_more() {
-    let node = one_queue().await;
+    let node = Node::with(|config| {
+        config.auto_create_queues = 1;
+        config.log.expire_unread = true;
+    });
+    let node = node.await.without_retention_grace().await;
     let client = node.client("c").await;
     let body = |n: u32| format!("{n:0>1000}");
     for n in 0..20 {

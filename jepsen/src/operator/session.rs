@@ -88,7 +88,9 @@ pub(crate) async fn run(options: &Options, id: &str, seed: u64, dir: &Path) -> R
     ensure!(!runs_alone || options.has_one(), "the nemeses placement, regions and mixed run alone");
     let bug = options.bug.iter().map(|bug| ("fault.bug", bug.as_str()));
     let mixed_settings = mixed::SETTINGS.into_iter().filter(|_| options.has(Nemesis::Mixed));
-    let settings = SETTINGS.into_iter().chain(mixed_settings).chain(bug);
+    // An eviction that no majority has asked for must show as a loss. The mixed run has expiry.
+    let eviction = (!options.has(Nemesis::Mixed)).then_some(("log.expire_unread", "true"));
+    let settings = SETTINGS.into_iter().chain(mixed_settings).chain(eviction).chain(bug);
     let layout = ClusterConfig {
         nodes: REPLICAS,
         nameservers: 1,

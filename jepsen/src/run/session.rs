@@ -247,7 +247,7 @@ impl Session<'_> {
             settings.extend(tier::create_store(&scratch(&self.options.disks, self.run))?);
         }
         if self.cuts_log()? {
-            settings.push((RETENTION.0.to_owned(), RETENTION.1.to_owned()));
+            settings.extend(RETENTION.map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
         if self.options.workloads()?.contains(&Workload::Acl) {
             settings.push(("auth.mode".to_owned(), "enforce".to_owned()));

@@ -192,7 +192,8 @@ async fn a_full_follower_stays_behind_and_catches_up() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root to mount file systems"]
 async fn full_follower_behind_the_purged_log_recovers_by_snapshot() {
-    let cluster = Cluster::of(3).set("log.segment_size", "9MiB").start().await;
+    let plan = Cluster::of(3).set("log.segment_size", "9MiB");
+    let cluster = plan.set("log.expire_unread", "true").start().await;
     cluster.topic("orders", 1).await;
     let follower = Arc::clone(&cluster.followers().await[0]);
     follower.stop().await;
@@ -255,6 +256,7 @@ async fn with_small_followers(
 async fn messages_are_evicted_only_when_a_majority_is_short_of_disk() {
     const SENT: u64 = 120;
     let plan = Cluster::of(3).set("log.disk_high", "85").set("log.disk_full", "90");
+    let plan = plan.set("log.expire_unread", "true");
     let (cluster, mounts) = with_small_followers(plan, 2, 200).await;
     cluster.topic("orders", 1).await;
     let leader = cluster.leader().await.0;

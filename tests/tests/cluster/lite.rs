@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const INVISIBLE: Duration = Duration::from_secs(120);
 
 /// The LITE topic `chat` and the consumer group `gateway`, with further attributes.
-async fn chat(cluster: &Cluster, of_topic: &str, of_group: &str) -> Producer {
+pub(crate) async fn chat(cluster: &Cluster, of_topic: &str, of_group: &str) -> Producer {
     admin(cluster, &format!("updateTopic -t chat -a +message.type=LITE{of_topic}")).await;
     admin(
         cluster,
@@ -28,14 +28,14 @@ async fn chat(cluster: &Cluster, of_topic: &str, of_group: &str) -> Producer {
     Producer::builder(client_config(cluster)).topic("chat").build().await.expect("a producer")
 }
 
-async fn lite_consumer(cluster: &Cluster) -> (SimpleConsumer, LiteSubscriptions) {
+pub(crate) async fn lite_consumer(cluster: &Cluster) -> (SimpleConsumer, LiteSubscriptions) {
     let builder = SimpleConsumer::builder(client_config(cluster), "gateway").bind_topic("chat");
     let consumer = builder.await_duration(Duration::ZERO).build().await.expect("a lite consumer");
     let lite = consumer.lite().expect("it is bound").clone();
     (consumer, lite)
 }
 
-async fn send(producer: &Producer, lite_topic: &str, bodies: &[&str]) {
+pub(crate) async fn send(producer: &Producer, lite_topic: &str, bodies: &[&str]) {
     for body in bodies {
         let message = Message::new("chat", (*body).to_owned()).lite_topic(lite_topic);
         producer.send(message).await.expect("stored");
@@ -43,7 +43,7 @@ async fn send(producer: &Producer, lite_topic: &str, bodies: &[&str]) {
 }
 
 /// Receives and acknowledges at least `count` messages.
-async fn consume(consumer: &SimpleConsumer, count: usize) -> Vec<String> {
+pub(crate) async fn consume(consumer: &SimpleConsumer, count: usize) -> Vec<String> {
     let mut bodies = Vec::new();
     let receiving = async {
         while bodies.len() < count {
@@ -286,6 +286,7 @@ async fn quotas_are_enforced_and_an_idle_lite_topic_expires() {
         .expect_err("over the quota");
     assert_eq!(error.code(), Some(Code::LiteTopicQuotaExceeded), "{error}");
 
+    assert_eq!(consume(&consumer, 1).await, ["expires"]);
     admin(&cluster, "updateTopic -t chat -a +lite.topic.expiration=1s").await;
     eventually("the lite topic expires", TIMEOUT, async || {
         let listed = admin(&cluster, "listLiteTopics -p chat").await;

@@ -70,5 +70,6 @@ mod telemetry;
 mod tiered;
 mod traces;
 mod transactions;
+mod unread;
 mod upgrade;
 mod zones;

@@ -201,6 +201,7 @@ async fn restarted_and_new_replicas_catch_up_after_a_purge() {
     let mut cluster = Cluster::of(3)
         .set("log.segment_size", "9MiB")
         .set("log.retention_bytes", "27MiB")
+        .set("log.expire_unread", "true")
         .start()
         .await;
     cluster.topic("noise", 1).await;

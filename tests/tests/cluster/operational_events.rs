@@ -118,6 +118,7 @@ async fn official_clients_are_unaffected_by_operational_events() {
     let mut cluster = Cluster::of(3)
         .set("log.segment_size", "9MiB")
         .set("log.retention_bytes", "27MiB")
+        .set("log.expire_unread", "true")
         .set("raft.scrub_rate", "64MiB")
         .set("raft.scrub_interval", "1s")
         .alone()

@@ -17,6 +17,8 @@ use tests::rpc::{DEADLINE, Rpc};
 use tests::{Cluster, Failure, body, eventually};
 use tokio::sync::watch;
 
+use crate::delivery::admin;
+
 const MIB: u64 = 1 << 20;
 const ILLEGAL_OFFSET: i32 = 40019;
 /// The smallest segment size that holds the largest entry.
@@ -226,7 +228,7 @@ async fn retained_messages_are_relocated_before_their_segments_are_purged() {
     assert_receives(&cluster, "billing", "%DLQ%audit", &BTreeSet::from([early.id])).await;
     // A message that is dead-lettered after its segment was purged outlives its topic's retention.
     dead_letter(&cluster, "slow", "keep", &held).await;
-    set_retention(&cluster, "keep", 1000).await;
+    admin(&cluster, "updateTopic -t keep --retentionMs 1000 --expireUnread true").await;
     eventually("the topic's messages expire", CATCH_UP, async || {
         match offset_range(&cluster, "keep").await {
             (5, 5) => Ok(()),
@@ -282,12 +284,14 @@ async fn read_the_oldest(
     (intact, expired)
 }
 
-/// `log.retention_bytes` holds while messages are sent and a consumer reads the oldest ones.
+/// With `log.expire_unread`, `log.retention_bytes` holds while messages are sent and a consumer
+/// reads the oldest ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn size_limit_evicts_the_oldest_messages() {
     let cluster = Cluster::of(3)
         .set("log.segment_size", "9MiB")
         .set("log.retention_bytes", "27MiB")
+        .set("log.expire_unread", "true")
         .start()
         .await;
     cluster.topic("noise", 1).await;

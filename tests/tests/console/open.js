@@ -129,9 +129,10 @@ test('a time in a link is UTC unless the link names its zone', async () => {
 test('a lower retention limit shows the unread messages that it deletes', async () => {
   await client.act('topic', topicForm('backlog'));
   for (const body of ['one', 'two']) await client.act('send', { topic: 'backlog', body });
-  const preview = size => client.post('/actions/topic', { ...topicForm('backlog'), edit: 1, retention_bytes: size });
-  expect(await preview('10'), 200, /Unread messages that expire<\/dt><dd>2<[^]*Grace period<\/dt><dd>1m</);
-  const harmless = await preview('10 GiB');
+  const preview = limit => client.post('/actions/topic', { ...topicForm('backlog'), edit: 1, ...limit });
+  assert.doesNotMatch((await preview({ retention_bytes: '10' })).text, /Unread messages that expire/);
+  expect(await preview({ retention: '1ms' }), 200, /Unread messages that expire<\/dt><dd>2<[^]*Grace period<\/dt><dd>1m</);
+  const harmless = await preview({ retention_bytes: '10 GiB' });
   expect(harmless, 200, /10.0 GiB/);
   assert.doesNotMatch(harmless.text, /unread/i);
 });

@@ -157,6 +157,7 @@ fn the_upload_of_a_paused_leader_arrives_late() {
 fn an_outage_fills_the_disk_and_evicts_nothing() {
     on_loopback_only("tiered::an_outage_fills_the_disk_and_evicts_nothing", async {
         let plan = proxied(1).set("log.disk_high", "50").set("log.disk_full", "65");
+        let plan = plan.set("log.expire_unread", "true");
         // The limits apply to the small disk below, and not to the machine's.
         let (store, proxy, site) = start(plan.set("log.disk_reserve", "200MiB")).await;
         let node = &site.nodes()[0];

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tests::binaries::{LEVEL, program};
+use tests::binaries::program;
 use tests::cluster::{CATCH_UP, ELECTION};
 use tests::node::Node;
 use tests::official_load::Load;
@@ -13,6 +13,8 @@ use crate::steps::{LATEST, released};
 
 /// 0.1.4, the last release that is too old to be a peer.
 const TOO_OLD: &str = "bf8fbf9";
+/// The feature level of 0.1.5, at which a broker group stays while it has an older member.
+const RELEASED_LEVEL: u32 = 11;
 
 async fn cluster_of(commit: &str) -> Cluster {
     let cluster = Cluster::of(3).nameservers(2).lay_out().await;
@@ -105,6 +107,17 @@ async fn the_last_release_is_upgraded_node_by_node_under_load() {
     crate::check::level_9::await_current_level(&cluster).await;
     load.goes_on(100).await;
     assert_eq!(load.failed(), failed_before);
+
+    // Now that the level has risen, the last release refuses the data and leaves it usable.
+    let node = cluster.followers().await.remove(0);
+    cluster.replicas_agree().await;
+    let logged = node.process().log().len();
+    restart_with(&node, &released(LATEST, "bin/broker")).await;
+    assert!(!node.exit(ELECTION).await.expect("it exits").success());
+    node.says(logged, &format!("up to {RELEASED_LEVEL}")).await;
+    node.process().set_program(program("broker"));
+    node.start();
+    load.goes_on(100).await;
     load.ends(cluster).await;
 }
 
@@ -152,7 +165,8 @@ async fn an_older_release_is_upgraded_with_all_nodes_stopped_and_one_left_behind
     }
     let (leader, before) = cluster.leader().await;
     assert_eq!(cluster.producer("orders").send(50, 4).await, 50);
-    assert_eq!(leader.metric("raftmq_feature_level").await.ok(), Some(f64::from(LEVEL)));
+    let level = leader.metric("raftmq_feature_level").await.ok();
+    assert_eq!(level, Some(f64::from(RELEASED_LEVEL)));
 
     // The third node comes back with its old binary, and then with the new one.
     late.start();
@@ -163,5 +177,6 @@ async fn an_older_release_is_upgraded_with_all_nodes_stopped_and_one_left_behind
     late.kill();
     late.process().set_program(program("broker"));
     late.start();
+    crate::check::level_9::await_current_level(&cluster).await;
     cluster.finish_with_everything_received("orders", &["billing"]).await;
 }

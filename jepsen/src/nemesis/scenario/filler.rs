@@ -11,8 +11,10 @@ use crate::client::rpc::DEADLINE;
 use crate::history::Message;
 use crate::nemesis::Tools;
 
-/// The smallest retention that the `tight` profile's segment size allows.
-pub const RETENTION: (&str, &str) = ("log.retention_bytes", "27MiB");
+/// The smallest retention that the `tight` profile's segment size allows. Nobody consumes the
+/// filler, so it must be evicted unread.
+pub const RETENTION: [(&str, &str); 2] =
+    [("log.retention_bytes", "27MiB"), ("log.expire_unread", "true")];
 const TOPIC: &str = "noise";
 const SENDER: u32 = u32::MAX - 1;
 const BODY: usize = 128 << 10;

@@ -120,8 +120,12 @@ fn is_purged_before(account: &Account<'_>, send: &Attempt) -> bool {
 }
 
 /// Whether the retention time had passed when the consumer group reached the end of the topic.
+/// No message expires for a consumer group that was storing its position before the send.
 fn has_expired(topic: &Topic<'_>, group: &Group, account: &Account<'_>) -> bool {
     let Some(retention_ms) = topic.retention_ms else { return false };
-    let expiry_ms = account.first().began_ms + retention_ms;
-    group.drained_ms.is_some_and(|drained_ms| expiry_ms <= drained_ms)
+    let sent_ms = account.first().began_ms;
+
+    let commits = !matches!(group.mode, Mode::Broadcast(_) | Mode::FinalRead);
+    let is_waiting = commits && group.delivered_ms.values().any(|ms| *ms < sent_ms);
+    !is_waiting && group.drained_ms.is_some_and(|drained_ms| sent_ms + retention_ms <= drained_ms)
 }

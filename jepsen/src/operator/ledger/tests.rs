@@ -211,6 +211,16 @@ fn a_message_expires_only_after_its_retention_time() {
 }
 
 #[test]
+fn a_message_does_not_expire_for_a_consumer_group_with_a_position() {
+    let two_sends = |script: Script| {
+        let script = script.entry(Entry::Retention { topic: TOPIC, retention_ms: 1 });
+        script.send(FIRST).deliver(FIRST).send_with(SECOND, |send| send.key = None)
+    };
+    two_sends(final_read()).assert_fates(&[(Delivered, 1), (Expired, 1)]);
+    two_sends(online()).assert_anomaly(Kind::Skipped);
+}
+
+#[test]
 fn a_filter_excuses_and_forbids_only_other_tags() {
     let subscribed_to =
         |tag| online().entry(Entry::Filter { group: GROUP.into(), tag }).send(FIRST);

@@ -13,9 +13,10 @@ const DAY: i64 = 24 * 3600;
 /// Longer than the interval of the retention task.
 const RETENTION_ROUND: Duration = Duration::from_secs(7);
 
-/// A group with 100 messages in `orders`, and one in `later` that is due in an hour.
+/// A group with 100 messages in `orders`, and one in `later` that is due in an hour. Only
+/// its clock keeps them from expiring.
 async fn start(brokers: u64) -> (Cluster, Vec<WallClock>) {
-    let cluster = Cluster::of(brokers).lay_out().await;
+    let cluster = Cluster::of(brokers).set("log.expire_unread", "true").lay_out().await;
     let clocks = cluster.nodes.iter().map(|node| WallClock::of(node)).collect();
     cluster.heal();
     cluster.topic("orders", 1).await;

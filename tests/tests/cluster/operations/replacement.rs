@@ -58,7 +58,8 @@ pub(super) async fn until_not_ready(node: &Node, reason: &str) {
 /// Thirty MiB of log whose start is purged, so that a new replica needs a slow snapshot.
 async fn with_slow_catch_up() -> Cluster {
     let plan = self_healing(3).set("log.segment_size", "9MiB").set("log.retention_bytes", "27MiB");
-    let cluster = plan.set("raft.snapshot_rate", "4MiB").start().await;
+    let cluster =
+        plan.set("log.expire_unread", "true").set("raft.snapshot_rate", "4MiB").start().await;
     cluster.topic("noise", 1).await;
     assert_eq!(cluster.producer("noise").with_bodies_of(64 << 10).send(800, 8).await, 800);
     cluster.groups[0].logs_shrink_to(36 << 20).await;

@@ -31,7 +31,11 @@ async fn both_regions_can_lead_at_a_round_trip_of_300_ms() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_link_does_not_keep_the_leader_from_purging_its_log() {
-    let settings = [("log.segment_size", "9MiB"), ("log.retention_bytes", "27MiB")];
+    let settings = [
+        ("log.segment_size", "9MiB"),
+        ("log.retention_bytes", "27MiB"),
+        ("log.expire_unread", "true"),
+    ];
     let regions = Regions::start(Cluster::of(1).alone(), 1, &settings).await;
     regions.relays[0].set_bandwidth(Some(200_000));
     let producer = regions.producer(regions.at_first()).with_bodies_of(256 << 10);

@@ -5,7 +5,7 @@ use super::{HELD, start};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_messages_are_readable_after_everything_has_expired() {
-    let (store, site) = start(1, &[]).await;
+    let (store, site) = start(1, &[("log.expire_unread", "true")]).await;
     site.fill().await;
     site.receives("billing", 0..120, 1).await;
     site.set_retention(TOPIC, 2000, 0).await;
@@ -23,7 +23,7 @@ async fn new_messages_are_readable_after_everything_has_expired() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_size_limit_deletes_the_oldest_objects() {
-    let (store, site) = start(1, &[]).await;
+    let (store, site) = start(1, &[("log.expire_unread", "true")]).await;
     site.send(0..40).await;
     let oldest = site.offload(40).await;
     site.send(40..80).await;

@@ -70,7 +70,7 @@ async fn a_lost_bucket_is_replaced_and_its_messages_are_given_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn topics_are_rebuilt_from_the_objects_alone_and_once_more() {
-    let (store, mut site) = start(3, &[]).await;
+    let (store, mut site) = start(3, &[("log.expire_unread", "true")]).await;
     site.url = store.url();
     // The topic's id is not the first, and its first offsets have expired.
     site.delete_topic().await;

@@ -41,7 +41,8 @@ async fn segments_leave_the_disks_and_a_replacement_serves_the_history() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_over_its_size_limit_is_offloaded_and_nothing_is_evicted() {
-    let (_store, site) = start(1, &[("log.retention_bytes", "48MiB")]).await;
+    let settings = [("log.retention_bytes", "48MiB"), ("log.expire_unread", "true")];
+    let (_store, site) = start(1, &settings).await;
     site.send_all((0..280).map(|n| message(n, BODY))).await;
     site.cluster.groups[0].logs_shrink_to(48 << 20).await;
     first_segment_is_removed(&site).await;

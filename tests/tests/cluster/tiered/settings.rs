@@ -41,7 +41,7 @@ async fn a_changed_url_is_refused_unless_it_has_the_objects() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_is_accepted_after_a_crash_that_forgot_a_deletion() {
     let copy = Store::new();
-    let (store, site) = start(1, &[]).await;
+    let (store, site) = start(1, &[("log.expire_unread", "true")]).await;
     site.send(0..40).await;
     let oldest = site.offload(40).await;
     site.send(40..80).await;

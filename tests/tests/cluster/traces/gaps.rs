@@ -103,7 +103,8 @@ async fn a_broker_group_that_is_down_is_a_gap() {
 async fn traces_evict_no_message() {
     const BATCHES: usize = 110;
     let plan = Cluster::of(1).set("log.segment_size", "9MiB").set("log.retention_bytes", "36MiB");
-    let cluster = plan.set("log.retention_grace", "0s").start().await;
+    let cluster =
+        plan.set("log.expire_unread", "true").set("log.retention_grace", "0s").start().await;
     cluster.topic("bystander", 1).await;
     assert_eq!(cluster.producer("bystander").send(5, 1).await, 5);
 

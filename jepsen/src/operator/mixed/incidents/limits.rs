@@ -24,7 +24,8 @@ const RESENDS: usize = 60;
 pub(super) async fn resend_beyond_size_limit(mqadmin: &Mqadmin<'_>) -> Result<()> {
     let topic = normal_topic("size-limited");
     let name = topic.name;
-    let creation = format!("{} --retentionBytes {SIZE_LIMIT}", topic.creation());
+    let creation =
+        format!("{} --retentionBytes {SIZE_LIMIT} --expireUnread true", topic.creation());
     mqadmin.apply(Action::Create, &creation).await?;
     send(mqadmin, topic, BATCH).await?;
     consumer(mqadmin, topic, "resent", Mode::Pop).finish(TIMEOUT).await?;

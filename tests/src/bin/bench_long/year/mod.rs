@@ -88,6 +88,8 @@ impl Site {
             .set("fault.time_shift", &clock.file().display().to_string())
             .set("tier.url", &format!("file://{}", tier.display()))
             .set("log.segment_size", SEGMENT_SIZE)
+            // Nobody looks at the dead letters that the churn leaves.
+            .set("log.expire_unread", "true")
             .set("auto_create_topics", "false")
             .start()
             .await;
