@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use commitlog::EntryInfo;
+use commitlog::{EntryInfo, Spans, position::LogOffset};
 use prost::Message;
 use proto::{backup_rpc::File, framed::Kind, standby::epoch_of};
 
@@ -12,7 +12,8 @@ pub(crate) const STATE: &str = "state";
 pub(crate) const LOG: &str = "log";
 
 pub(crate) const HEAD_KIND: Kind = Kind { magic: *b"RMQE", version: 1 };
-pub(crate) const MANIFEST_KIND: Kind = Kind { magic: *b"RMQG", version: 1 };
+/// Only a manifest with [`Manifest::released`] is written as version 2.
+pub(crate) const MANIFEST_KIND: Kind = Kind { magic: *b"RMQG", version: 2 };
 
 /// Size of a state file's parts, and the usual maximum of a log chunk.
 pub(crate) const PART_BYTES: u64 = 8 << 20;
@@ -156,6 +157,36 @@ pub(crate) struct Manifest {
     /// As in a backup directory, without segments.
     #[prost(message, required, tag = "2")]
     pub(crate) snapshot: proto::backup_rpc::Manifest,
+    /// The segments between the generation's `log_start` and its entry that it does not need.
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) released: Vec<Span>,
+}
+
+/// A range of log offsets.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Span {
+    #[prost(uint64, tag = "1")]
+    pub(crate) start: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) end: u64,
+}
+
+impl Manifest {
+    /// The oldest format that can hold it.
+    pub(crate) fn kind(&self) -> Kind {
+        if self.released.is_empty() { Kind { version: 1, ..MANIFEST_KIND } } else { MANIFEST_KIND }
+    }
+
+    /// The offsets that a restore from this generation never reads.
+    pub(crate) fn unneeded(&self) -> Spans {
+        let released = self.released.iter().map(|span| span.start..span.end);
+        let ranges = std::iter::once(0..self.generation.log_start).chain(released);
+        ranges.map(|range| offsets(&range)).collect()
+    }
+}
+
+pub(crate) fn offsets(range: &Range<u64>) -> Range<LogOffset> {
+    LogOffset(range.start)..LogOffset(range.end)
 }
 
 pub(crate) fn chunk_name(range: &Range<u64>) -> String {
@@ -214,9 +245,15 @@ mod tests {
         let added = b"\x32\x05\x0a\x01b\x10\x0c\x3a\x01c\x40\x01\x4a\x01d";
         assert_eq!(&HEAD_KIND.encode(&head)[bytes.len()..], added);
 
-        let bytes = MANIFEST_KIND.encode(&Manifest { generation, ..Manifest::default() });
+        let manifest = Manifest { generation, ..Manifest::default() };
+        let bytes = manifest.kind().encode(&manifest);
         let expected = [b"\x0a\x26", &generation_bytes[..], b"\x12\0"].concat();
         assert_eq!((&bytes[..4], bytes[8], &bytes[16..]), (&b"RMQG"[..], 1, &expected[..]));
+
+        let manifest = Manifest { released: vec![Span { start: 13, end: 14 }], ..manifest };
+        let bytes = manifest.kind().encode(&manifest);
+        let expected = [&expected[..], b"\x1a\x04\x08\x0d\x10\x0e"].concat();
+        assert_eq!((bytes[8], &bytes[16..]), (2, &expected[..]));
 
         let name = "manifest/00000000000000000001-00000000000000000002";
         assert_eq!(generation.manifest_name(), name);

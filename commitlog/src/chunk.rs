@@ -126,7 +126,8 @@ impl Reader {
                 if range.start >= inner.written {
                     return Ok((Bytes::new(), None));
                 }
-                (inner.segment_at(range.start).ok_or_else(|| purged(&inner))?.0, inner.written)
+                let removed = || purged(&inner, |segment| segment.base() > range.start);
+                (inner.segment_at(range.start).ok_or_else(removed)?.0, inner.written)
             };
             self.shared.open_segments.touch(&segment);
             let available = range.end.min(written).min(segment.limit()) - range.start;

@@ -34,8 +34,8 @@ pub enum Error {
          node from the group, and let it join under a new id with an empty data directory"
     )]
     HardStateDamaged,
-    /// Entries before `first` are purged.
-    #[error("entry is purged, the log starts at {first}")]
+    /// The segment was removed. `first` is the next entry that the log holds.
+    #[error("entry is purged, the log continues at {first}")]
     Purged { first: LogIndex },
     /// The position is outside the log.
     #[error("offset {offset} (+{len}) is outside of the log, which holds {start}..{end}")]

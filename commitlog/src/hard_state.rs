@@ -17,9 +17,10 @@ use crate::position::{LogId, LogIndex, LogOffset, Term};
 /// Name of the file.
 pub(crate) const FILE: &str = "hardstate";
 /// Layout versions. Version 2 is written only while the log is being replaced: older releases do
-/// not know that state and must not open it.
+/// not know that state and must not open it. Version 3 is written once the log has had a gap.
 const VERSION: u32 = 1;
 const VERSION_REPLACING: u32 = 2;
+const VERSION_GAPS: u32 = 3;
 /// `RMQH` in file order.
 const MAGIC: u32 = u32::from_le_bytes(*b"RMQH");
 /// Size of a slot: one sector, which disks write atomically.
@@ -51,6 +52,8 @@ pub(crate) struct HardState {
     pub(crate) replacing: Option<PendingReplacement>,
     /// `Config::unsynced_bound` of the last run that wrote; 0 if it did not record one.
     pub(crate) unsynced_bound: u64,
+    /// The oldest segment is no later than this. `None` until the log's first gap.
+    pub(crate) start: Option<LogOffset>,
 }
 
 /// The log ends at `at`. Its files may still hold truncated bytes up to `dirty_end`.
@@ -90,7 +93,11 @@ impl HardState {
         let purged = self.purged.unwrap_or_default();
         let truncation = self.truncation.unwrap_or_default();
         let replacing = self.replacing.unwrap_or_default();
-        let version = if self.replacing.is_some() { VERSION_REPLACING } else { VERSION };
+        let version = match (self.start, self.replacing) {
+            (Some(_), _) => VERSION_GAPS,
+            (None, Some(_)) => VERSION_REPLACING,
+            (None, None) => VERSION,
+        };
         out[0..4].copy_from_slice(&MAGIC.to_le_bytes());
         out[8..12].copy_from_slice(&version.to_le_bytes());
         out[12] = flag(self.group_id.is_some(), HAS_GROUP)
@@ -115,6 +122,7 @@ impl HardState {
         out[136..144].copy_from_slice(&self.unsynced_bound.to_le_bytes());
         out[144..152].copy_from_slice(&replacing.first.0.to_le_bytes());
         out[152..160].copy_from_slice(&replacing.end.0.to_le_bytes());
+        out[160..168].copy_from_slice(&self.start.unwrap_or_default().0.to_le_bytes());
         let crc = crc32fast::hash(&out[8..]);
         out[4..8].copy_from_slice(&crc.to_le_bytes());
         out
@@ -126,8 +134,8 @@ impl HardState {
             return Ok(None);
         }
         let found = u32_at(bytes, 8);
-        if found > VERSION_REPLACING {
-            let supported = VERSION_REPLACING;
+        if found > VERSION_GAPS {
+            let supported = VERSION_GAPS;
             return Err(Error::NewerVersion { file: FILE.to_owned(), found, supported });
         }
         let has = |bit| bytes[12] & bit != 0;
@@ -152,6 +160,7 @@ impl HardState {
             truncation: has(TRUNCATING).then_some(PendingTruncation { at, dirty_end }),
             replacing: has(REPLACING).then_some(replacing),
             unsynced_bound: u64_at(bytes, 136),
+            start: (found == VERSION_GAPS).then(|| LogOffset(u64_at(bytes, 160))),
         }))
     }
 }

@@ -1,11 +1,13 @@
 //! Read-only inspection of a log directory. Nothing is written or repaired.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::cursor::Cursor;
 use crate::disk::Disk;
 use crate::error::Error;
 use crate::frame::FrameKind;
+use crate::gap::{self, Gap, MARKER};
 use crate::hard_state::{FILE, HardState, SLOT_LEN, SLOTS, VOTE_LEN};
 use crate::header::{SEGMENT_HEADER_LEN, SegmentHeader, segment_base, segment_name};
 use crate::layout::first_frame;
@@ -27,12 +29,16 @@ pub struct Slot {
     pub clean: bool,
     /// A truncation or a replacement is in progress.
     pub unfinished: bool,
+    /// The oldest segment must be no later than this. `None` if the log never had a gap.
+    pub start: Option<LogOffset>,
 }
 
 /// The result of scanning one segment.
 #[derive(Clone, Debug)]
 pub struct SegmentInfo {
     pub base: LogOffset,
+    /// The base of the next segment.
+    pub limit: LogOffset,
     /// The entry before its first one.
     pub prev: Option<LogId>,
     pub first: LogIndex,
@@ -79,6 +85,7 @@ pub fn hard_state(disk: &dyn Disk) -> Result<[Option<Slot>; 2], Error> {
             synced: state.synced,
             clean: state.clean,
             unfinished: state.truncation.is_some() || state.replacing.is_some(),
+            start: state.start,
         });
     }
     Ok(found)
@@ -91,6 +98,16 @@ pub fn hard_state(disk: &dyn Disk) -> Result<[Option<Slot>; 2], Error> {
 pub fn bases(disk: &dyn Disk) -> Result<Vec<LogOffset>, Error> {
     let names = disk.list().map_err(|source| Error::io("list", ".", source))?;
     Ok(names.iter().filter_map(|name| segment_base(name)).collect())
+}
+
+/// The gap that explains why the log has no segments in `absent`.
+///
+/// # Errors
+/// `Missing` if there is none, `Io`.
+pub fn gap(disk: &dyn Disk, absent: &Range<LogOffset>) -> Result<Gap, Error> {
+    let names = disk.list().map_err(|source| Error::io("list", ".", source))?;
+    let explained = gap::explain(&gap::markers(&names, MARKER), absent);
+    explained.map_err(|base| Error::Missing { file: segment_name(base) })
 }
 
 /// Scans a segment and passes each entry to `visit` until it returns false. Verifies body checksums
@@ -151,5 +168,6 @@ pub fn segment(
     let prev = header.prev;
     let first = header.first_index;
     let end = tail.end;
-    Ok(SegmentInfo { base, prev, first, last, end, entries, problem })
+    let limit = base + header.segment_size;
+    Ok(SegmentInfo { base, limit, prev, first, last, end, entries, problem })
 }

@@ -1,8 +1,10 @@
 //! The jobs that the owner queues for the log thread.
 
 use crate::error::Error;
+use crate::gap::Gap;
 use crate::hard_state::VOTE_LEN;
 use crate::position::{LogId, LogOffset};
+use crate::spans::Spans;
 use crate::tail::Op;
 use crate::verify::Extent;
 
@@ -15,7 +17,7 @@ pub(crate) enum Job {
     Truncate { after: Option<LogId>, done: Done },
     SaveVote { vote: [u8; VOTE_LEN], done: Done },
     Purge { upto: LogId, done: Done },
-    Remove { below: LogOffset, done: Done },
+    Remove { dead: Spans, done: Done },
     Replace { with: Replacement, done: Done },
     Repair { extent: Extent, done: Done },
     Close { done: Done },
@@ -64,11 +66,13 @@ pub(crate) struct Append {
 
 /// A log whose segments are staged in the log's directory under
 /// [`incoming_name`](crate::incoming_name).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replacement {
     /// Base of the oldest segment.
     pub first: LogOffset,
     /// End offset of the last entry.
     pub end: LogOffset,
     pub last: LogId,
+    /// The segments between `first` and `end` that it does not have.
+    pub gaps: Vec<Gap>,
 }

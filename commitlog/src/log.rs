@@ -15,7 +15,7 @@ use crate::job::{Append, Done, Job, Replacement};
 use crate::layout::{FRAME_HEADER, SEGMENT_HEADER};
 use crate::open::{Opened, Recovered, open};
 use crate::pin::Pin;
-use crate::position::{LogId, LogIndex, LogOffset};
+use crate::position::{LogId, LogIndex};
 use crate::reader::Reader;
 use crate::record::{Frame, Kind, Record};
 use crate::segment::Segment;
@@ -23,15 +23,6 @@ use crate::shared::{Inner, Shared, State, SyncStats};
 use crate::spares::Spare;
 use crate::tail::{Geometry, Op};
 use crate::writer::{ManualWriter, Writer};
-
-/// A prefix of segments that can be removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Removable {
-    /// The last entry in them, up to which the log must be purged first.
-    pub purge: LogId,
-    /// Their end offset.
-    pub below: LogOffset,
-}
 
 /// The replicated log of one broker group on one node. It has one owner, which appends in order,
 /// and any number of [`Reader`]s.
@@ -206,7 +197,7 @@ impl CommitLog {
     }
 
     /// Records that consensus no longer needs the entries up to `upto`. They stay readable until
-    /// [`CommitLog::remove_below`] removes their files. Durable when `done` is called.
+    /// [`CommitLog::remove`] removes their files. Durable when `done` is called.
     ///
     /// # Errors
     /// `Poisoned`, `Closed`.
@@ -214,19 +205,11 @@ impl CommitLog {
         self.queue(Job::Purge { upto, done })
     }
 
-    /// Removes the segments that are entirely below `below` and hold only purged entries. Bytes
-    /// already returned to readers stay valid.
-    ///
-    /// # Errors
-    /// `Poisoned`, `Closed`.
-    pub fn remove_below(&self, below: LogOffset, done: Done) -> Result<(), Error> {
-        self.queue(Job::Remove { below, done })
-    }
-
     /// Replaces this log with another replica's. The new segments must be staged in the log's
     /// directory under [`incoming_name`](crate::incoming_name) and verified with
-    /// [`check_segment`](crate::check_segment). Entries before them count as purged, and entries in
-    /// them as committed. Durable when `done` is called; nothing may be appended until then.
+    /// [`check_segment`](crate::check_segment). Entries before them and before their last gap count
+    /// as purged, and all as committed. Durable when `done` is called; nothing may be appended
+    /// until then.
     ///
     /// A crash leaves either the old log or, after the next start, the new one.
     ///
@@ -241,25 +224,13 @@ impl CommitLog {
         Ok(())
     }
 
-    /// The segments that [`CommitLog::remove_below`] would remove if everything before `below` were
-    /// purged; `None` if there are none.
-    #[must_use]
-    pub fn removable_below(&self, below: LogOffset) -> Option<Removable> {
-        let inner = self.shared.inner();
-        let below = inner.pins.bound(below);
-        let newer = inner.segments.values().skip(1);
-        let kept = inner.segments.values().zip(newer).take_while(|(old, _)| old.limit() <= below);
-        let (_, oldest_kept) = kept.last()?;
-        Some(Removable { purge: oldest_kept.header.prev?, below: oldest_kept.base() })
-    }
-
     /// Prevents the removal of all current segments until the pin is dropped.
     #[must_use]
     pub fn pin(&self) -> Pin {
         Pin::new(self.shared.clone())
     }
 
-    fn queue(&self, job: Job) -> Result<(), Error> {
+    pub(crate) fn queue(&self, job: Job) -> Result<(), Error> {
         let inner = self.shared.inner();
         inner.check_open()?;
         self.shared.enqueue(inner, job);
@@ -275,6 +246,15 @@ impl CommitLog {
     #[must_use]
     pub fn state(&self) -> State {
         self.shared.inner().state()
+    }
+
+    /// The bytes of the log from its start to its end, without its gaps.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        let inner = self.shared.inner();
+        let Some((newest, _)) = inner.segments.last_key_value() else { return 0 };
+        let sealed = inner.segments.len() as u64 - 1;
+        sealed * self.shared.config.segment_size + (inner.tail.end.0 - newest)
     }
 
     /// The number and total duration of syncs.

@@ -11,6 +11,7 @@ use crate::cursor::{corrupt, size};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Check, Error};
 use crate::frame::{Mismatch, frame_len};
+use crate::gap::{self, Gaps, MARKER};
 use crate::hard_state::{FILE, HardState, HardStateFile, PendingTruncation};
 use crate::header::{SegmentHeader, segment_base, segment_name};
 use crate::identity::Identity;
@@ -87,6 +88,7 @@ pub(crate) fn open(
     // 3. Find the end of the valid frames.
     let before = check_identity(hard.state(), identity)?;
     let files = segment_headers(config, &**disk, &bases, &before)?;
+    let gaps = check_none_missing(config, &files, &names, &before)?;
     let clean = before.clean || same_boot(&before, identity);
     // The settings may have changed since the last run.
     let unsynced_bound = before.unsynced_bound.max(config.unsynced_bound());
@@ -131,10 +133,15 @@ pub(crate) fn open(
     let synced = found.tail.end;
     let boot_id = identity.boot_id;
     let unsynced_bound = config.unsynced_bound();
-    hard.save(HardState { boot_id, clean: false, synced, unsynced_bound, ..before })?;
+    // A removal that was recorded and then interrupted no longer excuses its segment.
+    let start = before.start.and(files.first().map(|first| first.base));
+    hard.save(HardState { boot_id, clean: false, synced, unsynced_bound, start, ..before })?;
+    if start.is_some() {
+        gap::remove_other_markers(&**disk, MARKER, &gaps)?;
+    }
 
     let spares = Spares::start(disk.clone(), config)?;
-    let inner = inner_at(found.tail, &before, found.segments, spares, config.tail_cache_bytes);
+    let inner = inner_at(found, gaps, &before, spares, config.tail_cache_bytes);
     inner.assert_marks();
     Ok(Opened { hard, inner, active, recovered })
 }
@@ -219,38 +226,63 @@ fn finish_truncation(
     Ok(bases)
 }
 
-/// Reads all segment headers and checks that the segments are contiguous.
+/// Reads all segment headers. Each file is closed again, since a log can have more segments than
+/// the open file limit.
 fn segment_headers(
     config: &Config,
     disk: &dyn Disk,
     bases: &[LogOffset],
     before: &HardState,
 ) -> Result<Vec<SegmentHeader>, Error> {
-    let mut files: Vec<SegmentHeader> = Vec::with_capacity(bases.len());
-    for &base in bases {
-        // Each file is closed again, since a log can have more segments than the open file limit.
-        let name = segment_name(base);
-        let header = segment_header(config.segment_size, disk, &name, base, before.group_id)?;
-        let expected = match files.last() {
-            Some(previous) => previous.base + config.segment_size,
-            None => base,
-        };
-        if base != expected {
-            return Err(Error::Missing { file: segment_name(expected) });
-        }
-        files.push(header);
-    }
+    let header = |&base: &LogOffset| {
+        segment_header(config.segment_size, disk, &segment_name(base), base, before.group_id)
+    };
+    bases.iter().map(header).collect()
+}
+
+/// Checks that every absent segment was removed on purpose, and returns the gaps.
+fn check_none_missing(
+    config: &Config,
+    files: &[SegmentHeader],
+    names: &[String],
+    before: &HardState,
+) -> Result<Gaps, Error> {
+    let size = config.segment_size;
+    let missing = |base| Error::Missing { file: segment_name(base) };
     let needed = before.purged.map_or(LogIndex(0), |purged| purged.index.next());
-    match files.first() {
-        Some(first) if first.first_index > needed => {
-            let expected = LogOffset(first.base.0.saturating_sub(config.segment_size));
-            Err(Error::Missing { file: segment_name(expected) })
+
+    // 1. Between two segments, only a marked gap of purged entries may be absent.
+    let markers = gap::markers(names, MARKER);
+    let mut gaps = Gaps::new();
+    for [older, newer] in files.array_windows() {
+        let absent = older.base + size..newer.base;
+        if absent.start == absent.end {
+            continue;
         }
-        None if before.synced > LogOffset(0) => {
-            let base = before.synced.0 - before.synced.0 % config.segment_size;
-            Err(Error::Missing { file: segment_name(LogOffset(base)) })
+        let gap = gap::explain(&markers, &absent).map_err(missing)?;
+        if newer.first_index > needed {
+            return Err(missing(absent.start));
         }
-        _ => Ok(files),
+        gaps.insert(gap.start, gap);
+    }
+
+    // 2. A gap never ends the log: the segment after it is missing, not those in it.
+    let limit = files.last().map(|last| last.base + size);
+    let trailing = markers.iter().filter(|gap| Some(gap.start) == limit && gap.end < before.synced);
+    if let Some(base) = trailing.map(|gap| gap.end).max() {
+        return Err(missing(base));
+    }
+
+    // 3. The log must begin at its recorded start, and with the entries that are not purged.
+    match (files.first(), before.start) {
+        (Some(first), Some(start)) if first.base > start => Err(missing(start)),
+        (Some(first), _) if first.first_index > needed => {
+            Err(missing(LogOffset(first.base.0.saturating_sub(size))))
+        }
+        (None, _) if before.synced > LogOffset(0) => {
+            Err(missing(LogOffset(before.synced.0 - before.synced.0 % size)))
+        }
+        _ => Ok(gaps),
     }
 }
 
@@ -287,7 +319,8 @@ fn find_end(
     Ok(found)
 }
 
-/// A segment must continue its predecessor, unless a purge went past the log's end.
+/// A segment must continue its predecessor, unless a gap lies between them, or a purge went past
+/// the log's end.
 fn continues(tail: &Tail, header: &SegmentHeader) -> Result<(), Error> {
     let gap = header.prev.map(|id| id.index) > tail.last.map(|id| id.index);
     if gap || (header.prev == tail.last && header.chain == tail.chain) {
@@ -381,9 +414,9 @@ fn rewrite(
 }
 
 fn inner_at(
-    tail: Tail,
+    ScanResult { tail, segments, .. }: ScanResult,
+    gaps: Gaps,
     hard: &HardState,
-    segments: BTreeMap<u64, Arc<Segment>>,
     spares: Spares,
     cache_bytes: u64,
 ) -> Inner {
@@ -398,6 +431,7 @@ fn inner_at(
         synced: tail.end,
         cache: TailCache::new(cache_bytes),
         segments,
+        gaps,
         spares,
         pending_segments: 0,
         queue: VecDeque::new(),

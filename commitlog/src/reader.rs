@@ -8,11 +8,13 @@ use bytes::Bytes;
 use crate::cursor::corrupt;
 use crate::error::{Check, Error};
 use crate::frame::{FrameKind, Mismatch};
+use crate::gap::Gap;
 use crate::layout::{FRAME_HEADER, SEGMENT_HEADER};
 use crate::position::{LogIndex, LogOffset};
 use crate::record::{Frame, Kind, Record};
 use crate::segment::Segment;
 use crate::shared::{Inner, Shared, State};
+use crate::spans::Spans;
 
 /// Reads the log concurrently with writes. Cheap to clone. Returned data stays valid after the log
 /// is truncated, its files are removed, or it is closed.
@@ -35,8 +37,23 @@ impl Reader {
         self.shared.inner().state()
     }
 
+    /// Whether the log has a segment with this base.
+    #[must_use]
+    pub fn has_segment(&self, base: LogOffset) -> bool {
+        self.shared.inner().segments.contains_key(&base.0)
+    }
+
+    /// The offsets of the segments that were removed: before the log's start, and in its gaps.
+    #[must_use]
+    pub fn removed(&self) -> Spans {
+        let inner = self.shared.inner();
+        let gaps = inner.gaps.values().map(Gap::offsets);
+        std::iter::once(LogOffset(0)..inner.state().start).chain(gaps).collect()
+    }
+
     /// Reads consecutive entries from the start of `range`: at least one if it exists, then more
-    /// until their bodies total `max_bytes`. Empty only if the log ends before the range.
+    /// until their bodies total `max_bytes` or a gap follows. Empty only if the log ends before the
+    /// range.
     ///
     /// # Errors
     /// `Purged` if the first entry is purged; `Corrupt` or `Io` if it cannot be read.
@@ -128,7 +145,10 @@ impl Reader {
         }
         match inner.segment_of(batch.next) {
             Some((segment, _)) => Ok(Source::Disk { segment, written: inner.written }),
-            None => Err(purged(&inner)),
+            None if batch.frames.is_empty() => {
+                Err(purged(&inner, |segment| segment.header.first_index > batch.next))
+            }
+            None => Ok(Source::End),
         }
     }
 
@@ -170,8 +190,8 @@ pub(crate) fn segment_for(
     len: u64,
 ) -> Result<(Arc<Segment>, bool), Error> {
     let start = inner.segments.values().next().map_or(inner.tail.end, |s| s.base());
-    if offset < start {
-        return Err(purged(inner));
+    if offset < start || inner.gap_at(offset).is_some() {
+        return Err(purged(inner, |segment| segment.base() > offset));
     }
     let Some((segment, immutable)) =
         inner.segment_at(offset).filter(|_| offset + len <= inner.written)
@@ -186,9 +206,11 @@ pub(crate) fn segment_for(
     Ok((segment, immutable))
 }
 
-pub(crate) fn purged(inner: &Inner) -> Error {
+/// The error for a position whose segment was removed. `is_later` selects the segments after it.
+pub(crate) fn purged(inner: &Inner, is_later: impl Fn(&Segment) -> bool) -> Error {
+    let next = inner.segments.values().find(|segment| is_later(segment));
     let after_purged = inner.purged.map_or(LogIndex(0), |purged| purged.index.next());
-    Error::Purged { first: inner.first_index().unwrap_or(after_purged) }
+    Error::Purged { first: next.map_or(after_purged, |segment| segment.header.first_index) }
 }
 
 fn missing_entry(segment: &Segment, expected: LogIndex, at: LogOffset) -> Error {

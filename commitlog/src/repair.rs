@@ -281,8 +281,7 @@ impl Writer {
     fn contains_entry(&self, segment: &Arc<Segment>, last: LogId) -> bool {
         let written = {
             let inner = self.shared.inner();
-            let after = inner.segments.range(segment.base().0 + 1..).next();
-            let ends_segment = after.is_some_and(|(_, after)| after.header.prev == Some(last));
+            let ends_segment = inner.last_in(segment) == Some(last);
             if ends_segment || inner.last == Some(last) || inner.committed >= Some(last.index) {
                 return true;
             }

@@ -49,7 +49,10 @@ struct Link {
 #[derive(Debug)]
 pub struct Salvage {
     segment_size: u64,
+    /// The start of the log, or the end of the last gap.
     start: u64,
+    /// The tail before the last gap.
+    before_gap: Option<Link>,
     /// The last entry of the snapshot.
     limit: EntryInfo,
     /// After the last intact frame or segment header.
@@ -63,7 +66,9 @@ impl Salvage {
     #[must_use]
     pub fn new(segment_size: u64, range: Range<LogOffset>, last: LogId, stamp: u64) -> Self {
         let limit = EntryInfo { log_id: last, stamp, body_crc: 0, end: range.end };
-        Self { segment_size, start: range.start.0, limit, tail: None, result: Salvaged::default() }
+        let start = range.start.0;
+        let result = Salvaged::default();
+        Self { segment_size, start, before_gap: None, limit, tail: None, result }
     }
 
     /// Scans the next chunk, which may be corrupt or truncated. Missing chunks are left out.
@@ -75,6 +80,31 @@ impl Salvage {
         while at < bytes.len() && !self.is_complete() {
             at += size(self.scan_one(start.0 + at as u64, &bytes[at..])?);
         }
+        Ok(())
+    }
+
+    /// Ends the log before a gap, and continues after it.
+    ///
+    /// # Errors
+    /// As [`Self::scan`].
+    pub fn skip(&mut self, gap: &Range<LogOffset>) -> Result<(), Error> {
+        // No frame tells how many entries a hole before the gap had. It gets as few placeholders as
+        // possible, so that their indexes stay below those after the gap.
+        let from = self.tail.map_or(self.start, |tail| tail.offset);
+        let spans = Span::split(from..gap.start.0, self.segment_size);
+        let needed: u64 = spans.iter().map(|span| span.needed).sum();
+        let has_room = spans.iter().any(|span| span.capacity() > 0);
+
+        let known = self.tail.or(self.before_gap);
+        let first_index = known.map_or(u64::from(from > 0), |link| link.next_index);
+        let next_index = first_index + needed.max(has_room.into());
+        let term = known.map_or(Term(0), |link| link.term);
+        let end = Link { offset: gap.start.0, next_index, term, chain: 0 };
+        self.fill(end)?;
+
+        self.start = gap.end.0;
+        self.before_gap = Some(end);
+        self.tail = None;
         Ok(())
     }
 
@@ -283,7 +313,11 @@ mod tests {
             let len = if Some(entry) == last_entries.last() { entry.end - base } else { SEGMENT };
             let extent = Extent { base, len, last: entry.log_id };
             let links = check_segment(&disk, GroupId(0), SEGMENT, extent).unwrap();
-            assert_eq!(previous.replace(links.after).unwrap_or(links.before), links.before);
+            match previous.replace((base + SEGMENT, links.after)) {
+                Some((limit, after)) if limit == base => assert_eq!(after, links.before),
+                Some((_, after)) => assert!(after.0 <= links.before.0, "{after:?} {links:?}"),
+                None => {}
+            }
         }
     }
 
@@ -306,6 +340,46 @@ mod tests {
                 assert_eq!(last_entries.last().unwrap().log_id, last);
                 assert_valid(&bytes, &last_entries);
                 for frame in &frames {
+                    let is_lost = lost.iter().any(|range| range.contains(&LogOffset(frame.start)));
+                    assert!(!is_lost || frame.start < hole.end && hole.start < frame.end);
+                    let checked = size(frame.start)..size(frame.end - FRAME_ALIGN);
+                    assert_eq!(is_lost, bytes[checked.clone()] != intact[checked], "{hole:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_hole_beside_a_gap_is_lost_and_the_gap_is_not() {
+        let (intact, frames, last) = log();
+        let end = frames.last().unwrap().end;
+        let gaps = [SEGMENT..2 * SEGMENT, 4 * SEGMENT..5 * SEGMENT];
+        assert!(end > 5 * SEGMENT);
+        let is_in_gap = |offset: u64| gaps.iter().any(|gap| gap.contains(&offset));
+
+        for len in [1, 700, 9000, 30_000] {
+            for hole in (0..end).step_by(661).map(|at| at..end.min(at + len)) {
+                let mut bytes = intact.clone();
+                bytes[size(hole.start)..size(hole.end)].iter_mut().for_each(|byte| *byte ^= 1);
+
+                let mut salvage = Salvage::new(SEGMENT, LogOffset(0)..LogOffset(end), last, 9);
+                let mut at = 0;
+                for gap in &gaps {
+                    salvage.scan(LogOffset(at), &bytes[size(at)..size(gap.start)]).unwrap();
+                    salvage.skip(&(LogOffset(gap.start)..LogOffset(gap.end))).unwrap();
+                    at = gap.end;
+                }
+                salvage.scan(LogOffset(at), &bytes[size(at)..]).unwrap();
+                let Salvaged { patches, lost, last_entries } = salvage.finish().unwrap();
+
+                for Patch { offset, mut header, zeros } in patches {
+                    assert!(!is_in_gap(offset.0), "{hole:?}");
+                    header.resize(header.len() + size(zeros), 0);
+                    bytes[size(offset.0)..][..header.len()].copy_from_slice(&header);
+                }
+                assert_eq!(last_entries.len() as u64, end.div_ceil(SEGMENT) - 2, "{hole:?}");
+                assert_valid(&bytes, &last_entries);
+                for frame in frames.iter().filter(|frame| !is_in_gap(frame.start)) {
                     let is_lost = lost.iter().any(|range| range.contains(&LogOffset(frame.start)));
                     assert!(!is_lost || frame.start < hole.end && hole.start < frame.end);
                     let checked = size(frame.start)..size(frame.end - FRAME_ALIGN);

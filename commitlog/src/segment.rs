@@ -1,6 +1,7 @@
 //! The read side of one segment: its header, a sparse index, and its file or map.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -90,6 +91,10 @@ impl Segment {
     /// Where the next segment starts.
     pub(crate) fn limit(&self) -> LogOffset {
         self.header.base + self.header.segment_size
+    }
+
+    pub(crate) fn offsets(&self) -> Range<LogOffset> {
+        self.base()..self.limit()
     }
 
     fn index(&self) -> MutexGuard<'_, SparseIndex> {

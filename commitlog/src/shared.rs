@@ -11,6 +11,7 @@ use crate::cache::TailCache;
 use crate::config::Config;
 use crate::disk::Disk;
 use crate::error::Error;
+use crate::gap::{Gap, Gaps};
 use crate::hard_state::VOTE_LEN;
 use crate::identity::GroupId;
 use crate::job::Job;
@@ -77,6 +78,8 @@ pub(crate) struct Inner {
     pub(crate) cache: TailCache,
     /// Keyed by base offset.
     pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
+    /// One for each two neighbours in `segments` that do not touch.
+    pub(crate) gaps: Gaps,
     pub(crate) spares: Spares,
     /// Segments that accepted appends need and that are not created yet.
     pub(crate) pending_segments: u64,
@@ -187,17 +190,14 @@ impl Inner {
         );
     }
 
-    /// Index of the first entry that is physically present.
-    pub(crate) fn first_index(&self) -> Option<LogIndex> {
-        self.segments.values().next().map(|segment| segment.header.first_index)
-    }
-
     /// The segment that holds the entry `index`, and whether it is immutable.
     pub(crate) fn segment_of(&self, index: LogIndex) -> Option<(Arc<Segment>, bool)> {
         let mut newer: Option<&Arc<Segment>> = None;
         for segment in self.segments.values().rev() {
             if segment.header.first_index <= index {
-                return Some((segment.clone(), self.is_immutable(segment, newer)));
+                let gap = self.gaps.get(&segment.limit());
+                let is_held = gap.is_none_or(|gap| index <= gap.after.index);
+                return is_held.then(|| (segment.clone(), self.is_immutable(segment, newer)));
             }
             newer = Some(segment);
         }
@@ -207,8 +207,24 @@ impl Inner {
     /// The segment that covers `offset`, and whether it is immutable.
     pub(crate) fn segment_at(&self, offset: LogOffset) -> Option<(Arc<Segment>, bool)> {
         let (&base, segment) = self.segments.range(..=offset.0).next_back()?;
+        if offset >= segment.limit() {
+            return None;
+        }
         let newer = self.segments.range(base + 1..).next().map(|(_, newer)| newer);
         Some((segment.clone(), self.is_immutable(segment, newer)))
+    }
+
+    /// The gap that covers `offset`.
+    pub(crate) fn gap_at(&self, offset: LogOffset) -> Option<&Gap> {
+        self.gaps.range(..=offset).next_back().map(|(_, gap)| gap).filter(|gap| offset < gap.end)
+    }
+
+    /// The last entry of a segment; `None` for the newest one.
+    pub(crate) fn last_in(&self, segment: &Segment) -> Option<LogId> {
+        match self.gaps.get(&segment.limit()) {
+            Some(gap) => Some(gap.after),
+            None => self.segments.get(&segment.limit().0)?.header.prev,
+        }
     }
 
     /// Whether the segment is sealed, synced and committed; only then may it be mapped. The first

@@ -153,7 +153,7 @@ impl Spare {
 }
 
 /// A full disk is not fatal while only preallocating.
-fn allocation_error(action: &'static str, name: &str, source: std::io::Error) -> Error {
+pub(crate) fn allocation_error(action: &'static str, name: &str, source: std::io::Error) -> Error {
     match source.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Error::DiskFull,
         _ => Error::io(action, name, source),

@@ -28,18 +28,22 @@ impl Reader {
             let (segments, written) = {
                 let inner = self.shared.inner();
                 let wanted = |segment: &&Arc<Segment>| segment.header.first_index <= upto.index;
-                let segments: Vec<_> = inner.segments.values().filter(wanted).cloned().collect();
+                let with_last = |segment: &Arc<Segment>| (segment.clone(), inner.last_in(segment));
+                let segments: Vec<_> =
+                    inner.segments.values().filter(wanted).map(with_last).collect();
                 (segments, inner.written)
             };
             let unknown = |found| Error::UnknownEntry { wanted: upto, found };
-            let Some(newest) = segments.last() else { return Err(unknown(None)) };
+            let Some(((newest, _), older)) = segments.split_last() else {
+                return Err(unknown(None));
+            };
             let end = match find(newest, upto, written)? {
                 Lookup::Match(tail) => tail.end,
                 Lookup::Conflict(found) => return Err(unknown(Some(found))),
                 Lookup::Absent => return Err(unknown(None)),
             };
-            let complete = segments.iter().zip(&segments[1..]).map(|(segment, newer)| {
-                let last = newer.header.prev.ok_or_else(|| unknown(None))?;
+            let complete = older.iter().map(|(segment, last)| {
+                let last = last.ok_or_else(|| unknown(None))?;
                 Ok(Extent { base: segment.base(), len: segment.header.segment_size, last })
             });
             let mut extents = complete.collect::<Result<Vec<_>, Error>>()?;

@@ -165,12 +165,13 @@ impl Writer {
                 let result = self.purge(upto);
                 self.complete(result, done);
             }
-            Job::Remove { below, done } => {
-                let result = self.remove(below);
-                self.complete(result, done);
-            }
+            Job::Remove { dead, done } => match self.remove(&dead) {
+                // No marker could be created, and its segment is still there.
+                Err(Error::DiskFull) => done(Err(Error::DiskFull)),
+                result => self.complete(result, done),
+            },
             Job::Replace { with, done } => {
-                self.replace(with, done);
+                self.replace(&with, done);
             }
             Job::Repair { extent, done } => self.repair(extent, done),
             Job::Close { done } => {
@@ -428,65 +429,6 @@ impl Writer {
         self.sync()?;
         let state = HardState { clean: true, ..self.current_hard_state() };
         self.hard.save(state)
-    }
-
-    // ── removing ─────────────────────────────────────────────────────────────────────────────
-
-    pub(crate) fn remove_file(&self, base: LogOffset) -> Result<(), Error> {
-        let name = segment_name(base);
-        self.shared.disk.remove(&name).map_err(|e| Error::io("remove", &name, e))?;
-        self.shared.disk.sync_dir().map_err(|e| Error::io("sync the directory of", &name, e))
-    }
-
-    /// Removes or recycles segments, oldest first. Each removal is durable before the next begins,
-    /// so a crash leaves no gap between the remaining segments.
-    fn remove(&mut self, below: LogOffset) -> Result<(), Error> {
-        while let Some((base, recycle)) = self.detach_oldest(below) {
-            if recycle {
-                self.shared.inner().spares.recycle(base)?;
-                let disk = &self.shared.disk;
-                disk.sync_dir()
-                    .map_err(|e| Error::io("sync the directory of", &segment_name(base), e))?;
-            } else {
-                self.remove_file(base)?;
-            }
-            tracing::info!(%base, recycle, "segment removed");
-        }
-        Ok(())
-    }
-
-    /// Detaches the oldest segment if it is no longer needed. Returns its base, and whether its
-    /// file can be recycled.
-    fn detach_oldest(&self, below: LogOffset) -> Option<(LogOffset, bool)> {
-        let mut inner = self.shared.inner();
-        let purged = inner.purged?.index;
-        let below = inner.pins.bound(below);
-
-        // 1. The last segment always stays, because the next entry is placed after its end.
-        let mut segments = inner.segments.values();
-        let oldest = segments.next()?;
-        let successor = segments.next()?;
-
-        // 2. A segment stays while the caller or a pin needs its bytes, or Raft needs an entry.
-        let has_needed_bytes = oldest.limit() > below;
-        if has_needed_bytes || successor.header.first_index > purged.next() {
-            return None;
-        }
-
-        // 3. Hide it from readers before its file changes. Reads in progress see the new
-        // generation and retry.
-        let base = oldest.base();
-        inner.generation += 1;
-        let segment = inner.segments.remove(&base.0)?;
-
-        // 4. A recycled file is overwritten, so no reader may still hold the segment or bytes of
-        // its map. That is only known of a file that this instance created.
-        let wanted_spares = u64::from(self.shared.config.spare_segments);
-        let is_unread = Arc::strong_count(&segment) == 1 && segment.is_unmapped();
-        let recycle = segment.created_here
-            && is_unread
-            && inner.spares.ready() < wanted_spares + inner.pending_segments;
-        Some((base, recycle))
     }
 }
 

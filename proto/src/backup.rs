@@ -16,13 +16,16 @@ pub const STATE: &str = "state";
 /// The subdirectory of segments.
 pub const LOG: &str = "log";
 
-/// Version of the manifest and of the layout.
-const KIND: Kind = Kind { magic: *b"RMQB", version: 1 };
+/// Version of the manifest and of the layout. Only a log with gaps is written as version 2.
+const KIND: Kind = Kind { magic: *b"RMQB", version: 2 };
+const KIND_WITHOUT_GAPS: Kind = Kind { version: 1, ..KIND };
 
 /// The bytes of the file [`MANIFEST`].
 #[must_use]
 pub fn encode_manifest(manifest: &Manifest) -> Vec<u8> {
-    KIND.encode(manifest)
+    let adjoin = |a: &Segment, b: &Segment| a.base.checked_add(a.len) == Some(b.base);
+    let kind = if manifest.segments.is_sorted_by(adjoin) { KIND_WITHOUT_GAPS } else { KIND };
+    kind.encode(manifest)
 }
 
 /// Decodes and validates a manifest. Its file names cannot escape the directory.
@@ -50,10 +53,11 @@ pub fn check(manifest: &Manifest) -> Result<(), InvalidFile> {
     let Some((last, whole)) = manifest.segments.split_last() else {
         return Err(InvalidFile::Damaged("it has no log"));
     };
-    let follow = |pair: &[Segment]| pair[0].base.checked_add(size) == Some(pair[1].base);
-    let joined = manifest.segments.windows(2).all(follow);
-    if size == 0 || !joined || whole.iter().any(|segment| segment.len != size) || last.len > size {
-        return Err(InvalidFile::Damaged("its segments are not contiguous"));
+    let follow =
+        |a: &Segment, b: &Segment| a.base < b.base && (b.base - a.base).is_multiple_of(size);
+    let ordered = manifest.segments.is_sorted_by(follow);
+    if size == 0 || !ordered || whole.iter().any(|segment| segment.len != size) || last.len > size {
+        return Err(InvalidFile::Damaged("its segments do not form a log"));
     }
     if end(manifest) < (manifest.term, manifest.index) {
         return Err(InvalidFile::Damaged("its log ends before its state"));
@@ -115,6 +119,17 @@ mod tests {
     }
 
     #[test]
+    fn a_release_without_gaps_refuses_a_backup_with_one() {
+        let mut with_gap = manifest();
+        with_gap.segments[1].base += 4096;
+        let bytes = encode_manifest(&with_gap);
+
+        assert_eq!(decode_manifest(&bytes), Ok(with_gap));
+        let refusal = InvalidFile::Newer { found: 2, supported: 1 };
+        assert_eq!(KIND_WITHOUT_GAPS.decode::<Manifest>(&bytes), Err(refusal));
+    }
+
+    #[test]
     fn what_cannot_be_a_backup_is_refused() {
         let refused = |change: fn(&mut Manifest)| {
             let mut manifest = manifest();
@@ -125,7 +140,8 @@ mod tests {
         refused(|m| m.state[0].name = "../x".into());
         refused(|m| m.state[0].name = ".x".into());
         refused(|m| m.segments.clear());
-        refused(|m| m.segments[1].base += 4096);
+        refused(|m| m.segments[1].base += 8);
+        refused(|m| m.segments[1].base -= 4096);
         refused(|m| m.segments[0].len -= 1);
         refused(|m| m.segments[1].len = 4097);
         refused(|m| m.index += 1);

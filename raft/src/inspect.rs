@@ -2,11 +2,12 @@
 //! repaired.
 
 use std::fmt::Display;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
 use commitlog::inspect::{self, EntryInfo};
-use commitlog::position::LogIndex;
+use commitlog::position::{LogIndex, LogOffset};
 use commitlog::{Disk, FileDisk};
 use proto::ErrorChain;
 
@@ -140,8 +141,19 @@ fn segments(disk: &Arc<dyn Disk>, check: bool) -> Result<Vec<Part>, commitlog::E
     let synced = slots.iter().flatten().map(|slot| slot.synced).max().unwrap_or_default();
     let bases = inspect::bases(&**disk)?;
     let mut parts = Vec::new();
+
+    let start = slots.iter().flatten().filter_map(|slot| slot.start).max();
+    if let Some(start) = start.filter(|start| bases.first().is_none_or(|first| first > start)) {
+        let name = commitlog::segment_name(start);
+        parts.push(Part::new(format!("log/{name}")).with_problem(format!("{name} is missing")));
+    }
+
     let mut before: Option<inspect::SegmentInfo> = None;
     for (number, &base) in bases.iter().enumerate() {
+        if let Some(before) = before.take_if(|before| before.limit < base) {
+            parts.push(gap(&**disk, &(before.limit..base)));
+        }
+
         let part = Part::new(format!("log/{}", commitlog::segment_name(base)));
         let found = match inspect::segment(disk, base, check, &mut |_| true) {
             Ok(found) => found,
@@ -179,6 +191,15 @@ fn segments(disk: &Arc<dyn Disk>, check: bool) -> Result<Vec<Part>, commitlog::E
         before = Some(found);
     }
     Ok(parts)
+}
+
+/// Reports on the offsets between two segments that do not touch.
+fn gap(disk: &dyn Disk, absent: &Range<LogOffset>) -> Part {
+    let part = Part::new("log, gap").fact("start", absent.start).fact("end", absent.end);
+    match inspect::gap(disk, absent) {
+        Ok(gap) => part.fact("after", gap.after),
+        Err(error) => part.with_problem(ErrorChain(&error)),
+    }
 }
 
 fn snapshots(data_dir: &Path, check: bool) -> Vec<Part> {

@@ -58,7 +58,7 @@ mod standby;
 mod state_machine;
 
 pub use commitlog::position::{LogId, LogIndex, LogOffset, Term};
-pub use commitlog::{BootId, DiskFault, GroupId};
+pub use commitlog::{BootId, DiskFault, GroupId, Spans};
 
 pub use backup::from_commands::{CommandLog, stage_commands};
 pub use backup::replay::replay_restored;

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use commitlog::Spans;
 use commitlog::position::{LogId, LogOffset};
 use proto::Timestamp;
 
@@ -29,6 +30,13 @@ pub trait StateMachine: Send + Sync + 'static {
     /// replicas that applied the same entries. The log below it is removed, a segment at a time.
     fn floor(&self) -> LogOffset {
         LogOffset(0)
+    }
+
+    /// The segments that this state never reads again, wherever they are in the log. They are
+    /// removed too, which leaves gaps. The set never shrinks, and is equal on replicas that applied
+    /// the same entries. It is asked for about once a second.
+    fn released(&self) -> Spans {
+        Spans::default()
     }
 
     /// What producers have stored. `None` while the state is below feature level 10, as old data is

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use commitlog::{ChunkVerifier, EntryInfo, position::LogOffset};
+use commitlog::{ChunkVerifier, EntryInfo, Spans, position::LogOffset};
 use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
@@ -77,6 +77,23 @@ pub(crate) fn plan(chunks: &[Piece], required: Range<u64>) -> Vec<Piece> {
         at = piece.range.end;
         pieces.push(piece);
     }
+}
+
+/// Like [`plan`], without the segments in `unneeded`, which all lie before the end of `required`.
+pub(super) fn plan_without(chunks: &[Piece], required: Range<u64>, unneeded: &Spans) -> Vec<Piece> {
+    let mut at = required.start;
+    let mut rest = chunks;
+    let mut pieces = Vec::new();
+    for span in unneeded.iter().filter(|span| span.end.0 > required.start) {
+        // No chunk crosses segments, so those before the span end before it too.
+        let before;
+        (before, rest) =
+            rest.split_at(rest.partition_point(|chunk| chunk.range.start < span.start.0));
+        pieces.extend(plan(before, at..span.start.0));
+        at = span.end.0;
+    }
+    pieces.extend(plan(rest, at..required.end));
+    pieces
 }
 
 impl Backup {
@@ -170,5 +187,21 @@ mod tests {
         ];
         assert_eq!(pieces, expected);
         assert_eq!(plan(&[], 0..3), [Piece { range: 0..3, chunk: None, source: usize::MAX }]);
+    }
+
+    #[test]
+    fn unneeded_segments_are_neither_read_nor_missing() {
+        let chunks = [0..10, 10..20, 20..25, 40..50, 70..75, 75..78];
+        let chunks = chunks.map(|range| Piece { chunk: Some(range.clone()), range, source: 0 });
+        let unneeded = [0..10, 20..40, 60..70].iter().map(crate::format::offsets).collect();
+        let planned = |required| -> Vec<_> {
+            let pieces = plan_without(&chunks, required, &unneeded).into_iter();
+            pieces.map(|piece| (piece.range, piece.chunk.is_some())).collect()
+        };
+
+        let all = [(10..20, true), (40..50, true), (50..60, false), (70..75, true), (75..78, true)];
+        assert_eq!(planned(0..75), all);
+        assert_eq!(planned(25..75), all[1..]);
+        assert_eq!(planned(50..75), all[2..]);
     }
 }

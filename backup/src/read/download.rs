@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use commitlog::{
-    EntryInfo, GroupId, Salvage, Salvaged,
+    EntryInfo, GroupId, Salvage, Salvaged, Spans,
     position::{LogId, LogOffset},
 };
 use futures::{StreamExt, TryStreamExt, stream};
@@ -20,13 +20,13 @@ use proto::{
 
 use super::{
     backup::{Backup, PARALLEL_READS, read_manifest, read_object},
-    chunks::{Piece, plan},
+    chunks::{Piece, plan_without},
     files::{LogFiles, retain, write_at},
     verify::checksum,
 };
 use crate::{
     error::Error,
-    format::{Entry, Generation, PART_BYTES, group_of},
+    format::{Entry, Generation, PART_BYTES, group_of, offsets},
     store::checksum::{corrected, verified},
     time::format_time,
 };
@@ -213,19 +213,20 @@ impl Download<'_> {
         let Backup { id, store, head, .. } = self.backup;
         let snapshots = self.backup.snapshots();
         let name = generation.manifest_name();
-        let mut manifest = read_manifest(&snapshots, &name).await?.snapshot;
+        let stored = read_manifest(&snapshots, &name).await?;
+        let unneeded = stored.unneeded();
+        let mut manifest = stored.snapshot;
         let required = generation.log_start..head.end_of(generation).entry.end;
         let next = head.generations.iter().find(|next| next.time > self.until);
         let end = next.map_or(required.end, |next| next.entry.end.min(required.end));
         let state_bytes: u64 = manifest.state.iter().map(|file| file.len).sum();
-        let log_bytes = end.saturating_sub(required.start);
+        let log_bytes = end - unneeded.within(&offsets(&(0..end))).bytes();
         self.progress = (0, state_bytes + log_bytes);
 
         let files = LogFiles { dir: self.dir, segment_size: manifest.segment_size };
         let names: BTreeSet<_> = manifest.state.iter().map(directory::state_name).collect();
         let kept_state = retain(&self.dir.join(directory::STATE), |name| names.contains(name))?;
-        let kept_log =
-            files.resume(&format!("{} {}", store.url(""), head.started), required.start)?;
+        let kept_log = files.resume(&format!("{} {}", store.url(""), head.started), &unneeded)?;
         let log = log_bytes.next_multiple_of(files.segment_size).saturating_sub(kept_log);
         let size = DownloadSize { state: state_bytes.saturating_sub(kept_state), log };
         self.target.check_space(&manifest, size)?;
@@ -246,7 +247,7 @@ impl Download<'_> {
             return Err(snapshots
                 .corrupt(&name, format!("a state file that it lists cannot be read: {problem}")));
         }
-        let (last_entries, lost) = self.log(generation, required, &files).await?;
+        let (last_entries, lost) = self.log(generation, required, &unneeded, &files).await?;
         // The snapshot and older segments of a base have the id of an earlier group.
         let group = group_of(id).and_then(|hex| u128::from_str_radix(hex, 16).ok());
         let group = group.expect("only such ids are listed");
@@ -296,6 +297,7 @@ impl Download<'_> {
         &mut self,
         generation: &Generation,
         required: Range<u64>,
+        unneeded: &Spans,
         files: &LogFiles<'_>,
     ) -> Result<(BTreeMap<u64, Entry>, Vec<Range<LogOffset>>), Error> {
         let backup = self.backup;
@@ -310,7 +312,9 @@ impl Download<'_> {
             let last: &mut Entry = last_entries.entry(files.base(entry.end.0 - 1)).or_default();
             *last = std::cmp::max_by_key(*last, entry.into(), |entry| entry.end);
         };
-        let mut pieces = backup.read_log(plan(&self.chunks, required), files.segment_size, &local);
+        let mut gaps = unneeded.iter().filter(|span| span.start > LogOffset(0)).peekable();
+        let pieces = plan_without(&self.chunks, required, unneeded);
+        let mut pieces = backup.read_log(pieces, files.segment_size, &local);
         while let Some((piece, contents)) = pieces.next().await {
             let Range { start, end } = piece.range;
             let (data, entries) = match contents {
@@ -322,6 +326,9 @@ impl Download<'_> {
             };
             files.write(start, &data)?;
             if let Some(salvage) = &mut salvage {
+                if let Some(gap) = gaps.next_if(|gap| gap.end.0 <= start) {
+                    salvage.skip(&gap).map_err(inconsistent)?;
+                }
                 salvage.scan(LogOffset(start), &data).map_err(inconsistent)?;
             }
             self.advance(end - start);

@@ -9,7 +9,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use commitlog::{GroupId, Patch, SEGMENT_HEADER, position::LogOffset, segment_name, set_group};
+use commitlog::{
+    GroupId, Patch, SEGMENT_HEADER, Spans, position::LogOffset, segment_name, set_group,
+};
 use proto::{backup as directory, backup_rpc::Segment};
 
 use super::{chunks::Piece, verify::checksum};
@@ -25,12 +27,15 @@ pub(super) struct LogFiles<'a> {
 }
 
 impl LogFiles<'_> {
-    /// Keeps the segments of an earlier download of `source` from `start` on. Returns their size.
-    pub(super) fn resume(&self, source: &str, start: u64) -> Result<u64, Error> {
+    /// Keeps the needed segments of an earlier download of `source`. Returns their size.
+    pub(super) fn resume(&self, source: &str, unneeded: &Spans) -> Result<u64, Error> {
         let marker = self.dir.join(SOURCE);
-        let first = segment_name(LogOffset(start));
+        let is_needed = |name: &str| {
+            let base = name.strip_suffix(".seg").and_then(|digits| digits.parse().ok());
+            base.map(LogOffset).is_some_and(|base| unneeded.skip(base) == base)
+        };
         let is_same = fs::read(&marker).is_ok_and(|found| found == source.as_bytes());
-        let kept = retain(&self.dir.join(directory::LOG), |name| is_same && *name >= *first)?;
+        let kept = retain(&self.dir.join(directory::LOG), |name| is_same && is_needed(name))?;
         fs::write(&marker, source).map_err(Error::file(marker))?;
         Ok(kept)
     }

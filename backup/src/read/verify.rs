@@ -12,11 +12,11 @@ use proto::backup as directory;
 
 use super::{
     backup::{Backup, PARALLEL_READS, read_data, read_manifest},
-    chunks::{Piece, plan},
+    chunks::{Piece, plan_without},
 };
 use crate::{
     error::Error,
-    format::{HEAD, HEAD_KIND, Head},
+    format::{HEAD, HEAD_KIND, Head, offsets},
 };
 
 /// The result of a verification.
@@ -68,11 +68,14 @@ impl Backup {
         let mut findings = Findings::default();
         let mut parts = BTreeMap::new();
         let mut segment_size = None;
+        // The unneeded log of each generation that has a manifest, by its index.
+        let mut unneeded = BTreeMap::new();
         for generation in generations {
             let index = generation.entry.index;
             let manifest = read_manifest(&snapshots, &generation.manifest_name()).await;
             let Some(manifest) = findings.check(index, manifest)? else { continue };
             segment_size = Some(manifest.snapshot.segment_size);
+            unneeded.insert(index, manifest.unneeded());
             let files = manifest.snapshot.state.iter();
             parts.extend(files.flat_map(|file| generation.parts(file)).map(|part| (part, index)));
         }
@@ -81,7 +84,12 @@ impl Backup {
         let mut planned = 0;
         for first in self.runs() {
             let required = first.log_start.max(planned)..self.head.end_of(first).entry.end;
-            pieces.extend(plan(&chunks, required));
+            // Later generations of the run need no more than the first one that can be restored.
+            let last = self.head.end_of(first).entry.index.max(first.entry.index);
+            let Some((_, unneeded)) = unneeded.range(first.entry.index..=last).next() else {
+                continue;
+            };
+            pieces.extend(plan_without(&chunks, required, unneeded));
             planned = pieces.last().map_or(0, |piece| piece.range.end);
         }
         let log_bytes = pieces.iter().map(|piece| piece.range.end - piece.range.start);
@@ -99,10 +107,8 @@ impl Backup {
         if let Some(segment_size) = segment_size {
             let mut log = self.read_log(pieces, segment_size, &|_| None);
             while let Some((Piece { range, .. }, contents)) = log.next().await {
-                let needed_by =
-                    generations.iter().rfind(|generation| generation.log_start < range.end);
-                findings
-                    .check(needed_by.map_or(0, |generation| generation.entry.index), contents)?;
+                let needed_by = unneeded.iter().rfind(|(_, spans)| !spans.covers(&offsets(&range)));
+                findings.check(needed_by.map_or(0, |(index, _)| *index), contents)?;
                 on_progress(verified.count(range.end - range.start), total);
             }
         }

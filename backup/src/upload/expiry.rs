@@ -2,17 +2,27 @@
 
 use std::collections::BTreeSet;
 
+use commitlog::{Spans, position::LogOffset};
 use proto::ErrorChain;
 
 use super::session::Session;
 use crate::{
     error::Error,
-    format::{Generation, LOG, MANIFESTS, STATE, chunk_range, term_of},
+    format::{Generation, LOG, MANIFESTS, STATE, chunk_range, offsets, term_of},
     read::backup::read_manifest,
 };
 
 /// Beyond this many generations, some are dropped early. That removes no restore point.
 const MAX_GENERATIONS: usize = 256;
+
+/// The data that some generations need.
+#[derive(Default)]
+struct Needs {
+    /// The names of their manifests and state file parts.
+    objects: BTreeSet<String>,
+    /// For each generation, the log offsets that it does not need.
+    unneeded_log: Vec<Spans>,
+}
 
 /// Drops the generations that no restore point after `horizon` needs.
 fn retain(generations: &mut Vec<Generation>, horizon: u64) {
@@ -45,42 +55,44 @@ impl Session<'_> {
 
         // 2. Delete the manifests and state files that no kept generation needs. Those of a higher
         // term belong to a successor, whose generations this head does not list.
-        let needed = self.snapshot_objects(&kept).await?;
+        let needs = self.needs_of(&kept).await?;
         let is_garbage = |name: &str| {
-            !needed.contains(name) && term_of(name).is_some_and(|term| term <= self.leader.term())
+            !needs.objects.contains(name)
+                && term_of(name).is_some_and(|term| term <= self.leader.term())
         };
         self.store.delete_where(MANIFESTS, is_garbage).await?;
         self.store.delete_where(STATE, is_garbage).await?;
 
-        // 3. Delete the chunks that lie entirely before the log of every kept generation.
-        let log_start = kept.iter().map(|generation| generation.log_start).min().unwrap_or(0);
-        let is_expired = |name: &str| chunk_range(name).is_some_and(|range| range.end <= log_start);
+        // 3. Delete the chunks that no kept generation needs. Without one, the next may need any.
+        let is_expired = |name: &str| {
+            let Some(range) = chunk_range(name).filter(|_| !kept.is_empty()) else { return false };
+            needs.unneeded_log.iter().all(|unneeded| unneeded.covers(&offsets(&range)))
+        };
         self.store.delete_where(LOG, is_expired).await
     }
 
-    /// The names of the manifests and state file parts that these generations need. A damaged
-    /// manifest names no parts. Any other failure is an error, since the parts may still be needed.
-    async fn snapshot_objects(
-        &self,
-        generations: &[Generation],
-    ) -> Result<BTreeSet<String>, Error> {
-        let mut needed = BTreeSet::new();
+    /// A damaged manifest names no parts, and releases no segments. Any other failure is an error,
+    /// since the parts may still be needed.
+    async fn needs_of(&self, generations: &[Generation]) -> Result<Needs, Error> {
+        let mut needs = Needs::default();
         for generation in generations {
             let name = generation.manifest_name();
             match read_manifest(&self.store, &name).await {
                 Ok(manifest) => {
                     let files = manifest.snapshot.state.iter();
                     let parts = files.flat_map(|file| generation.parts(file));
-                    needed.extend(parts.map(|(name, _)| name));
+                    needs.objects.extend(parts.map(|(name, _)| name));
+                    needs.unneeded_log.push(manifest.unneeded());
                 }
                 Err(error) if error.is_damage() => {
                     tracing::warn!(error = %ErrorChain(&error), "a generation of the backup cannot be restored");
+                    needs.unneeded_log.push(Spans::below(LogOffset(generation.log_start)));
                 }
                 Err(error) => return Err(error),
             }
-            needed.insert(name);
+            needs.objects.insert(name);
         }
-        Ok(needed)
+        Ok(needs)
     }
 }
 

@@ -5,6 +5,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use commitlog::{Spans, position::LogOffset};
 use futures::TryStreamExt;
 use proto::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -17,9 +18,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    format::{
-        Generation, LOG, MANIFEST_KIND, Manifest, PART_BYTES, STATE, chunk_name, chunk_range,
-    },
+    format::{Generation, LOG, Manifest, PART_BYTES, STATE, Span, chunk_name, chunk_range},
     read::{backup::read_manifest, verify::checksum},
     store::checksum::TRAILER_BYTES,
 };
@@ -53,32 +52,52 @@ impl Session<'_> {
         head.generations.last().copied().filter(|_| head.bases.is_empty())
     }
 
-    /// No later state refers to the log below this. Replicas purge independently, so an earlier
-    /// leader's log may have started later than this one's.
-    fn log_start(&self) -> u64 {
-        self.leader.span().start.max(self.newest().map_or(0, |generation| generation.log_start))
+    /// The offsets that no later state refers to. A later leader finds at least these, so it never
+    /// needs a chunk that this one lets expire.
+    async fn unneeded(&self) -> Result<Spans, Error> {
+        // Replicas purge independently, so an earlier leader's log may have started later.
+        let earlier = self.newest().map_or(0, |generation| generation.log_start);
+        let log_start = LogOffset(self.leader.span().start.max(earlier));
+
+        // A snapshot is restored with the segment of its own entry, even if that one is released.
+        let applied = self.leader.read_entry(self.leader.applied().0).await?;
+        let applied =
+            applied.ok_or_else(|| Error::Replica("the applied entry was purged".into()))?;
+        let last_byte = applied.end - 1;
+        let last_base = LogOffset(last_byte - last_byte % self.leader.segment_size());
+        let released = self.leader.released().within(&(LogOffset(0)..last_base));
+
+        Ok(std::iter::once(LogOffset(0)..log_start).chain(released.iter()).collect())
     }
 
     async fn is_due(&self, last: Timestamp) -> bool {
         let Some(newest) = self.newest().filter(|newest| newest.gap.is_none()) else { return true };
         let age = self.leader.now().since(last);
-        let span = self.leader.span();
-        let purged = span.start.saturating_sub(newest.log_start);
-        if age >= self.schedule.snapshot_interval
-            || (age >= MIN_EARLY_INTERVAL && purged > (span.end - span.start) / PURGED_FRACTION)
-        {
+        if age >= self.schedule.snapshot_interval {
             return true;
         }
+
         // Notices an emptied bucket, and a store that refuses reads.
         let manifest = read_manifest(&self.store, &newest.manifest_name()).await;
-        let is_damaged = manifest.as_ref().is_err_and(Error::is_damage);
+        let is_due = match &manifest {
+            Ok(manifest) => age >= MIN_EARLY_INTERVAL && self.is_much_purged_since(manifest),
+            Err(error) => error.is_damage(),
+        };
         self.status.record(Task::Generation, manifest);
-        is_damaged
+        is_due
+    }
+
+    fn is_much_purged_since(&self, manifest: &Manifest) -> bool {
+        let removed = self.leader.removed().bytes();
+        let purged = removed.saturating_sub(manifest.unneeded().bytes());
+        purged > self.leader.span().end.saturating_sub(removed) / PURGED_FRACTION
     }
 
     async fn upload_generation(&self) -> Result<(), Error> {
+        // In this order: what is skipped is unneeded, and the snapshot refers to nothing unneeded.
         self.fill_holes().await?;
-        let log_start = self.log_start();
+        let unneeded = self.unneeded().await?;
+        let log_start = unneeded.skip(LogOffset(0)).0;
         let snapshot = self.leader.snapshot().await;
         let snapshot = snapshot.map_err(|error| failed("create a snapshot", &*error))?;
         let described = snapshot.manifest();
@@ -92,8 +111,10 @@ impl Session<'_> {
         self.status.flush_requested.notify_one();
         // The sender is `self`.
         drop(self.tail.subscribe().wait_for(|tail| tail.position >= entry.end).await);
-        let manifest = Manifest { generation, snapshot: described };
-        self.store.put_message(&generation.manifest_name(), MANIFEST_KIND, &manifest).await?;
+        let released = unneeded.iter().filter(|span| span.start.0 > log_start);
+        let released = released.map(|span| Span { start: span.start.0, end: span.end.0 }).collect();
+        let manifest = Manifest { generation, snapshot: described, released };
+        self.store.put_message(&generation.manifest_name(), manifest.kind(), &manifest).await?;
         self.update_head(|head| {
             if !std::mem::take(&mut head.bases).is_empty() {
                 head.generations.clear();
@@ -108,7 +129,9 @@ impl Session<'_> {
 
     /// Uploads the log before the tail that the store lacks: all of it at first, later lost objects.
     async fn fill_holes(&self) -> Result<(), Error> {
-        let mut holes = Holes::new(self.log_start()..self.tail.borrow().position);
+        let mut holes = Holes::new(0..self.tail.borrow().position);
+        holes.skip(&self.unneeded().await?);
+
         let mut objects = self.store.list(LOG);
         while let Some((name, size)) = objects.try_next().await? {
             match chunk_range(&name) {
@@ -126,7 +149,10 @@ impl Session<'_> {
         }
         while let Some(hole) = holes.first() {
             let Some((data, _)) = self.leader.read_chunk(hole.clone(), PART_BYTES).await? else {
-                holes.fill(0..self.leader.span().start);
+                holes.skip(&self.unneeded().await?);
+                if holes.first() == Some(hole.clone()) {
+                    return Err(Error::Replica(format!("log offset {} was purged", hole.start)));
+                }
                 continue;
             };
             if data.is_empty() {

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
+use commitlog::Spans;
+
 /// Disjoint ranges, by their start. Its size depends on the holes, not on the number of chunks.
 #[derive(Debug)]
 pub(super) struct Holes(BTreeMap<u64, u64>);
@@ -19,6 +21,11 @@ impl Holes {
             let rest = [(start, chunk.start), (chunk.end, end)];
             self.0.extend(rest.into_iter().filter(|(start, end)| start < end));
         }
+    }
+
+    /// Leaves out the offsets that the store does not need.
+    pub(super) fn skip(&mut self, unneeded: &Spans) {
+        unneeded.iter().for_each(|span| self.fill(span.start.0..span.end.0));
     }
 
     pub(super) fn first(&self) -> Option<Range<u64>> {

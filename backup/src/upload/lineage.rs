@@ -6,7 +6,7 @@ use proto::standby::epoch_of;
 use super::session::Leader;
 use crate::{
     error::Error,
-    format::{Base, End, Entry, Generation, Head, Predecessor, group_of},
+    format::{Base, End, Entry, Generation, Head, Predecessor, group_of, offsets},
     read::{backup::Backup, chunks::plan},
 };
 
@@ -27,7 +27,8 @@ pub(super) async fn own_backup(
     for backup in &backups {
         let end = backup.head.end;
         let is_in_log = leader.has(end.entry).await?;
-        let is_purged = end.entry.end <= leader.span().start;
+        let last_byte = end.entry.end.saturating_sub(1)..end.entry.end;
+        let is_purged = leader.removed().covers(&offsets(&last_byte));
         // An earlier restore of the same point ended before this one began.
         let is_earlier =
             leader.restored_at().is_some_and(|restored| (1..restored.0).contains(&end.time));
@@ -71,7 +72,7 @@ pub(super) async fn own_backup(
 /// Makes a new backup restorable at once, with the objects of the backup that shares most of its log.
 async fn inherit(leader: &Leader, backups: &[Backup], head: &mut Head) -> Result<(), Error> {
     for backup in backups {
-        let from = head.end.entry.end.max(leader.span().start);
+        let from = head.end.entry.end.max(leader.unbroken_from());
         let entry = match last_common_entry(leader, backup, from).await {
             Err(error @ Error::Store { .. }) => {
                 tracing::warn!(error = %ErrorChain(&error), "an earlier backup is unreadable; the new one does not use it");

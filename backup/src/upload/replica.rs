@@ -4,7 +4,7 @@ use std::{ops::Range, path::PathBuf};
 
 use bytes::Bytes;
 use commitlog::{
-    EntryInfo, GroupId,
+    EntryInfo, GroupId, Spans,
     position::{LogIndex, LogOffset},
 };
 use futures::future::BoxFuture;
@@ -19,8 +19,12 @@ pub trait Replica: Send + Sync + 'static {
     fn group_id(&self) -> GroupId;
     fn term(&self) -> u64;
     fn segment_size(&self) -> u64;
-    /// The offsets that its log holds, committed or not.
+    /// The start and the end of its log, committed or not.
     fn log_span(&self) -> Range<LogOffset>;
+    /// See [`commitlog::Reader::removed`].
+    fn removed(&self) -> Spans;
+    /// The segments that its applied state has released. They include the gaps of its log.
+    fn released(&self) -> Spans;
     fn applied(&self) -> LogIndex;
     /// The current log time.
     fn now(&self) -> Timestamp;

@@ -48,6 +48,11 @@ impl Leader {
         span.start.0..span.end.0
     }
 
+    /// The offset from which the log has no gap.
+    pub(super) fn unbroken_from(&self) -> u64 {
+        self.removed().iter().next_back().map_or(0, |span| span.end.0)
+    }
+
     pub(super) async fn confirm(&self) -> Result<(), Error> {
         self.confirm_leadership().await.map_err(|error| failed("confirm leadership", &*error))
     }

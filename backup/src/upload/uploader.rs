@@ -55,7 +55,7 @@ async fn resume<'a>(
     head.interval = millis(schedule.interval);
 
     let mut position = head.end.entry.end;
-    let has_gap = position < leader.span().start;
+    let has_gap = position < leader.unbroken_from();
     if has_gap {
         for generation in &mut head.generations {
             generation.gap.get_or_insert(head.end);
@@ -64,7 +64,7 @@ async fn resume<'a>(
     if has_gap || position == 0 {
         // The next generation uploads the older segments.
         let applied = leader.read_entry(leader.applied().0).await?;
-        let last_byte = applied.map_or(leader.span().start, |entry| entry.end - 1);
+        let last_byte = applied.map_or(leader.unbroken_from(), |entry| entry.end - 1);
         position = last_byte - last_byte % leader.segment_size();
     }
 

@@ -174,6 +174,7 @@ impl HttpEndpoints for NodeEndpoints {
             timers: self.broker.view.timers_pending(),
             kept,
             log: self.span(),
+            log_bytes: self.broker.replica.group.log_bytes(),
             syncs: self.broker.replica.group.log_syncs(),
             oldest_ms,
             clock_skew_ms: millis(self.broker.view.clock().skew()),

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use crate::node::{Node, record, records};
 use commitlog::position::{LogId, LogIndex, LogOffset};
-use commitlog::{Error, Fault, Loss, Record, SimDisk};
+use commitlog::{Error, Fault, Loss, Record, SimDisk, Spans};
 
 /// The state acknowledged before the crash.
 #[derive(Default)]
@@ -42,7 +42,7 @@ fn run_until_failure(disk: &SimDisk, acked: &mut Acknowledged) -> Result<(), Err
     acked.purged = Some(upto);
     node.drain();
     failure(&node)?;
-    node.log.remove_below(node.log.state().end, node.outcomes.named(0))?;
+    node.log.remove(Spans::below(node.log.state().end), node.outcomes.named(0))?;
     node.drain();
     failure(&node)?;
     append(&mut node, acked, records(3, 12..30, 350))?;

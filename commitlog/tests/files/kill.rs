@@ -6,7 +6,9 @@ use std::sync::mpsc;
 
 use crate::node::{self, Node, config, identity, records};
 use commitlog::position::{LogId, LogIndex};
-use commitlog::{BootId, CommitLog, Error, Fault, FileDisk, Identity, Loss, Record, SimDisk};
+use commitlog::{
+    BootId, CommitLog, Error, Fault, FileDisk, Identity, Loss, Record, SimDisk, Spans,
+};
 
 /// An identity for two starts within one boot.
 fn same_boot() -> Identity {
@@ -334,7 +336,7 @@ fn readers_of_what_is_removed_get_it_whole_or_are_told() {
         });
         for upto in (10..390).step_by(10) {
             wait(|done| log.purge_to(LogId::new(1, upto), done));
-            wait(|done| log.remove_below(log.state().end, done));
+            wait(|done| log.remove(Spans::below(log.state().end), done));
             wait(|done| {
                 let next = log.state().last.unwrap().index.0 + 1;
                 log.append(records(1, next..next + 10, 150), done)

@@ -4,7 +4,7 @@ use std::sync::mpsc;
 
 use crate::node::{GROUP, Node, config, identity, record, records};
 use commitlog::position::{LogId, LogIndex};
-use commitlog::{CommitLog, Error, FileDisk, Flush, Identity, Kind, Record, SimDisk};
+use commitlog::{CommitLog, Error, FileDisk, Flush, Identity, Kind, Record, SimDisk, Spans};
 
 #[test]
 fn entries_can_be_read_before_they_are_written() {
@@ -194,7 +194,7 @@ fn purged_files_go_and_are_used_again() {
     node.log.set_committed(LogIndex(39));
     let held = node.log.reader().frames(LogIndex(0)..LogIndex(1), 1).unwrap();
     node.log.purge_to(LogId::new(1, 20), node.outcomes.named(100)).unwrap();
-    node.log.remove_below(node.log.state().end, node.outcomes.named(101)).unwrap();
+    node.log.remove(Spans::below(node.log.state().end), node.outcomes.named(101)).unwrap();
     node.drain();
     assert_eq!(held[0].record, record(1, 0, 400), "what was handed out stays");
     let gone = node.log.reader().frames(LogIndex(0)..LogIndex(5), 1).unwrap_err();

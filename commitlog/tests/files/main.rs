@@ -2,6 +2,7 @@
 
 mod crash;
 mod format;
+mod gaps;
 mod kill;
 mod log;
 mod manual;

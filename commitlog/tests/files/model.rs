@@ -1,8 +1,10 @@
 //! Random operation sequences, compared with a list of records as the model.
 
+use std::collections::BTreeSet;
+
 use crate::node::{Node, config, record};
-use commitlog::position::{LogId, LogIndex};
-use commitlog::{Loss, Record, SimDisk};
+use commitlog::position::{LogId, LogIndex, LogOffset};
+use commitlog::{Loss, Record, SimDisk, Spans};
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
@@ -20,9 +22,10 @@ enum Step {
     Commit {
         entries: u64,
     },
-    /// Purges that many of the committed entries, and removes their files.
+    /// Purges that many of the committed entries, and removes the segments whose bit is set.
     Purge {
         entries: u64,
+        segments: u32,
     },
     Vote(u8),
     /// Reopens after a clean close, a kill or a power failure.
@@ -46,8 +49,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         8 => (1..6_u64, 0..1024_usize).prop_map(|(count, len)| Step::Append { count, len }),
         2 => (0..20_u64).prop_map(|entries| Step::Truncate { entries }),
-        3 => (0..20_u64).prop_map(|entries| Step::Commit { entries }),
-        1 => (0..20_u64).prop_map(|entries| Step::Purge { entries }),
+        3 => (0..40_u64).prop_map(|entries| Step::Commit { entries }),
+        3 => (0..40_u64, prop_oneof![1 => Just(u32::MAX), 3 => any::<u32>()])
+            .prop_map(|(entries, segments)| Step::Purge { entries, segments }),
         1 => any::<u8>().prop_map(Step::Vote),
         2 => prop_oneof![Just(Stop::Close), Just(Stop::Kill), Just(Stop::PowerLoss)]
             .prop_map(Step::Reopen),
@@ -61,10 +65,25 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 #[derive(Default)]
 struct Model {
     records: Vec<Record>,
+    /// The position of each record's body.
+    positions: Vec<LogOffset>,
+    /// The numbers of the removed segments.
+    removed: BTreeSet<u64>,
     committed: usize,
     purged: usize,
     term: u64,
     vote: Option<u8>,
+}
+
+const SEGMENT: u64 = 8192;
+
+/// The number of the segment in which the byte before `offset` lies.
+fn segment_of(offset: LogOffset) -> u64 {
+    (offset.0 - 1) / SEGMENT
+}
+
+fn spans(segments: impl Iterator<Item = u64>) -> Spans {
+    segments.map(|number| LogOffset(number * SEGMENT)..LogOffset((number + 1) * SEGMENT)).collect()
 }
 
 struct Pair {
@@ -101,7 +120,7 @@ impl Pair {
             Step::Append { count, len } => self.append(count, len),
             Step::Truncate { entries } => self.truncate(entries),
             Step::Commit { entries } => self.commit(entries),
-            Step::Purge { entries } => self.purge(entries),
+            Step::Purge { entries, segments } => self.purge(entries, segments),
             Step::Vote(vote) => {
                 self.node().vote(vote).unwrap();
                 self.model.vote = Some(vote);
@@ -118,6 +137,10 @@ impl Pair {
             (first..first + count).map(|index| record(self.model.term, index, len)).collect();
         self.node().append(records.clone()).unwrap();
         self.model.records.extend(records);
+
+        let reader = self.node().log.reader();
+        let frames = reader.frames(LogIndex(first)..LogIndex(first + count), usize::MAX).unwrap();
+        self.model.positions.extend(frames.iter().map(|frame| frame.position));
     }
 
     fn truncate(&mut self, entries: u64) {
@@ -126,6 +149,7 @@ impl Pair {
         let after = keep.checked_sub(1).map(|last| self.model.records[last].log_id);
         self.node().truncate(after).unwrap();
         self.model.records.truncate(keep);
+        self.model.positions.truncate(keep);
         self.model.term += 1;
     }
 
@@ -138,16 +162,22 @@ impl Pair {
         self.model.committed = committed;
     }
 
-    fn purge(&mut self, entries: u64) {
+    fn purge(&mut self, entries: u64, segments: u32) {
         let entries = usize::try_from(entries).unwrap();
         let purged = self.model.committed.min(self.model.purged + entries);
         let Some(last) = purged.checked_sub(1) else { return };
         let upto = self.model.records[last].log_id;
+        let dead = (0..u64::from(u32::BITS)).filter(|number| segments & (1 << number) != 0);
         let node = self.node();
         node.log.purge_to(upto, node.outcomes.named(0)).unwrap();
-        node.log.remove_below(node.log.state().end, node.outcomes.named(0)).unwrap();
+        node.log.remove(spans(dead.clone()), node.outcomes.named(0)).unwrap();
         node.drain();
         self.model.purged = purged;
+
+        // The segment of the first entry that is not purged stays, or else the last one.
+        let needed = self.model.positions.get(purged).map(|&position| segment_of(position));
+        let needed = needed.unwrap_or(segment_of(self.node().log.state().end));
+        self.model.removed.extend(dead.filter(|&number| number < needed));
     }
 
     fn reopen(&mut self, stop: Stop) {
@@ -169,11 +199,11 @@ impl Pair {
     }
 
     fn read(&mut self, entry: u64, from: u32, len: u32) {
-        let present = self.model.records.len() - self.model.purged;
-        if present == 0 {
+        let Some(entry) = entry.checked_rem(self.model.records.len() as u64) else { return };
+        let entry = usize::try_from(entry).unwrap();
+        if self.model.removed.contains(&segment_of(self.model.positions[entry])) {
             return;
         }
-        let entry = self.model.purged + usize::try_from(entry % present as u64).unwrap();
         let index = LogIndex(entry as u64);
         let expected = self.model.records[entry].clone();
         let reader = self.node().log.reader();
@@ -191,9 +221,11 @@ impl Pair {
         let purged = self.model.purged.checked_sub(1).map(|last| self.model.records[last].log_id);
         let last = self.model.records.last().map(|record| record.log_id);
         let vote = self.model.vote;
+        let removed = spans(self.model.removed.iter().copied());
         let node = self.node();
         assert_eq!(node.all().unwrap(), expected);
         let state = node.log.state();
+        assert_eq!(node.log.reader().removed(), removed);
         assert_eq!(state.purged, purged);
         assert_eq!(state.last, last);
         assert_eq!(state.vote.map(|vote| vote[0]), vote);

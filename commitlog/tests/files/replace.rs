@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::node::{GROUP, Node, record, records};
 use commitlog::position::{LogId, LogIndex, LogOffset};
 use commitlog::{
-    Disk, Error, Extent, Fault, Loss, Replacement, SimDisk, check_segment, incoming_name,
+    Disk, Error, Extent, Fault, Loss, Replacement, SimDisk, Spans, check_segment, incoming_name,
     segment_name,
 };
 
@@ -19,7 +19,7 @@ fn source() -> (Node, LogId) {
     node.log.set_committed(LogIndex(39));
     node.log.purge_to(LogId::new(1, 15), node.outcomes.named(0)).unwrap();
     node.drain();
-    node.log.remove_below(node.log.state().end, node.outcomes.named(0)).unwrap();
+    node.log.remove(Spans::below(node.log.state().end), node.outcomes.named(0)).unwrap();
     node.drain();
     assert!(node.log.state().start > LogOffset(0));
     (node, LogId::new(1, 33))
@@ -41,7 +41,7 @@ fn copy(from: &Node, upto: LogId, disk: &SimDisk, name: fn(LogOffset) -> String)
 
 fn replacement(extents: &[Extent], last: LogId) -> Replacement {
     let newest = extents.last().unwrap();
-    Replacement { first: extents[0].base, end: newest.base + newest.len, last }
+    Replacement { first: extents[0].base, end: newest.base + newest.len, last, gaps: Vec::new() }
 }
 
 /// A lagging log: the group's first entries, and a tail that no other replica has.
@@ -116,7 +116,7 @@ fn a_crash_at_any_call_leaves_the_old_log_or_the_new_one() {
         let mut node = Node::open(disk).ok()?;
         // Opening removes the segments staged for a replacement that never began.
         copy_again(&from, last, disk)?;
-        node.log.replace(with, node.outcomes.named(1)).ok()?;
+        node.log.replace(with.clone(), node.outcomes.named(1)).ok()?;
         node.drain();
         Some(node.outcomes.failed().is_empty())
     };
@@ -170,14 +170,14 @@ fn what_is_not_what_was_announced_is_refused_and_changes_nothing() {
     let extents = copy(&from, last, &disk, incoming_name);
     let good = replacement(&extents, last);
     let wrong = [
-        Replacement { last: LogId::new(1, 32), ..good },
-        Replacement { end: good.end + 8, ..good },
-        Replacement { first: LogOffset(good.first.0 - SEGMENT), ..good },
+        Replacement { last: LogId::new(1, 32), ..good.clone() },
+        Replacement { end: good.end + 8, ..good.clone() },
+        Replacement { first: LogOffset(good.first.0 - SEGMENT), ..good.clone() },
         Replacement { end: good.end + SEGMENT, ..good },
     ];
     for with in wrong {
         let before = node.outcomes.failed().len();
-        node.log.replace(with, node.outcomes.named(1)).unwrap();
+        node.log.replace(with.clone(), node.outcomes.named(1)).unwrap();
         node.drain();
         assert_eq!(node.outcomes.failed().len(), before + 1, "{with:?}");
         assert_eq!(node.log.state().last, Some(LogId::new(2, 13)));
@@ -216,22 +216,24 @@ fn pinned_segments_stay_until_the_pin_goes() {
     let disk = SimDisk::new();
     let mut node = Node::open(&disk).unwrap();
     node.append(records(1, 0..40, 400)).unwrap();
-    let all = node.log.removable_below(node.log.state().end).unwrap();
-    assert!(all.purge.index > LogIndex(20) && all.below > LogOffset(0));
-    assert_eq!(node.log.removable_below(LogOffset(SEGMENT - 1)), None);
-    let one = node.log.removable_below(LogOffset(SEGMENT)).unwrap();
-    assert_eq!(one.below, LogOffset(SEGMENT));
+    let end = node.log.state().end;
+    let removable = |node: &Node, below| node.log.removable(&Spans::below(below), LogIndex(39));
+    let all = removable(&node, end).unwrap();
+    assert!(all.purge.index > LogIndex(20) && !all.segments.is_empty());
+    assert_eq!(removable(&node, LogOffset(SEGMENT - 1)), None);
+    let one = removable(&node, LogOffset(SEGMENT)).unwrap();
+    assert_eq!(one.segments, Spans::below(LogOffset(SEGMENT)));
 
     let pin = node.log.pin();
-    assert_eq!(node.log.removable_below(node.log.state().end), None);
+    assert_eq!(removable(&node, end), None);
     node.log.purge_to(all.purge, node.outcomes.named(0)).unwrap();
-    node.log.remove_below(all.below, node.outcomes.named(0)).unwrap();
+    node.log.remove(all.segments.clone(), node.outcomes.named(0)).unwrap();
     node.drain();
     assert_eq!(node.log.state().start, LogOffset(0));
     drop(pin);
-    node.log.remove_below(all.below, node.outcomes.named(0)).unwrap();
+    node.log.remove(all.segments.clone(), node.outcomes.named(0)).unwrap();
     node.drain();
-    assert_eq!(node.log.state().start, all.below);
+    assert_eq!(Spans::below(node.log.state().start), all.segments);
 }
 
 #[test]

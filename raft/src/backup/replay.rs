@@ -15,7 +15,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// entries applied, and their total. Blocks.
 ///
 /// # Errors
-/// The log cannot be read or applied.
+/// The log cannot be read or applied, or has a gap that the state has not released.
 pub fn replay_restored<S: StateMachine>(
     config: &Config,
     restored: &RestoreSummary,
@@ -44,6 +44,16 @@ pub fn replay_restored<S: StateMachine>(
         }
     };
     replay()?;
+
+    let released = state.released();
+    let start = log.state().start;
+    for gap in log.reader().removed().iter().filter(|span| span.start > start) {
+        if !released.covers(&gap) {
+            let file = commitlog::segment_name(released.skip(gap.start));
+            let problem = "the backup lacks this segment, which its state refers to".to_owned();
+            return Err(RestoreError::Damaged { path: file.into(), problem });
+        }
+    }
     Ok(log.close()?)
 }
 

@@ -23,8 +23,8 @@ use std::sync::{Arc, mpsc};
 use bytes::Bytes;
 use commitlog::position::{LogId, LogIndex, LogOffset, Term};
 use commitlog::{
-    CommitLog, Disk, Extent, FileDisk, GroupId, Identity as LogIdentity, Kind, Record, Replacement,
-    adopt_segment, check_segment, incoming_name, segment_name,
+    CommitLog, Disk, Extent, FileDisk, Gap, GroupId, Identity as LogIdentity, Kind, Record,
+    Replacement, adopt_segment, check_segment, incoming_name, segment_name,
 };
 use prost::Message as _;
 use proto::backup as layout;
@@ -301,10 +301,12 @@ impl Target<'_> {
             let size = manifest.segment_size;
             let checked = check_segment(&disk, self.source.group, size, extent(segment))
                 .map_err(|error| corrupt(error.to_string()))?;
-            if previous.is_some_and(|after| after != checked.before) {
+            if previous
+                .is_some_and(|(limit, after)| limit == segment.base && after != checked.before)
+            {
                 return Err(corrupt("it does not follow the segment before".to_owned()));
             }
-            previous = Some(checked.after);
+            previous = Some((segment.base + size, checked.after));
             let base = LogOffset(segment.base);
             adopt_segment(&disk, &name, base, size, (self.source.group, self.group))?;
             let to = log_dir.join(incoming_name(base));
@@ -314,7 +316,8 @@ impl Target<'_> {
         let last = &manifest.segments[manifest.segments.len() - 1];
         let first = LogOffset(first.base);
         let end = LogOffset(last.base + last.len);
-        wait(|done| log.replace(Replacement { first, end, last: self.log_last() }, done))
+        let gaps = Gap::between(&manifest.segments.iter().map(extent).collect::<Vec<_>>());
+        wait(|done| log.replace(Replacement { first, end, last: self.log_last(), gaps }, done))
     }
 
     fn copy_segment(

@@ -7,8 +7,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
 use bytes::Bytes;
-use commitlog::CommitLog;
 use commitlog::position::LogOffset;
+use commitlog::{CommitLog, Spans};
 use futures::{FutureExt, Stream, TryStreamExt};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -45,6 +45,7 @@ trait Apply: Send + Sync + 'static {
     fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Reply>, ApplyError>;
     fn applied(&self) -> Applied;
     fn floor(&self) -> LogOffset;
+    fn released(&self) -> Spans;
     fn sends(&self) -> Option<Sends>;
     fn checkpoint(&self) -> Checkpoint;
     fn scrub(&self) -> Option<Scrub>;
@@ -68,6 +69,10 @@ impl<S: StateMachine> Apply for Typed<S> {
 
     fn floor(&self) -> LogOffset {
         self.0.floor()
+    }
+
+    fn released(&self) -> Spans {
+        self.0.released()
     }
 
     fn sends(&self) -> Option<Sends> {
@@ -138,6 +143,7 @@ impl Machine {
         let membership = stored_membership(applied.membership, &applied_members)?;
         log.watermarks.attach_machine(applied.log_id.map(|id| id.index));
         log.set_floor(state.floor());
+        log.set_released(state.released());
         log.set_sends(state.sends());
         Ok(Machine {
             state: Some(Box::new(Typed(state))),
@@ -165,6 +171,12 @@ impl Machine {
     /// See [`StateMachine::applied`].
     pub(crate) fn applied_position(&mut self) -> Applied {
         self.state().applied()
+    }
+
+    /// Copies [`StateMachine::released`] to the log's view. That costs too much for every apply.
+    pub(crate) fn publish_released(&mut self) {
+        let released = self.state().released();
+        self.log.set_released(released);
     }
 
     /// See [`StateMachine::scrub`].
@@ -212,6 +224,7 @@ impl Machine {
             (None, None) => {}
         }
         self.log.set_floor(state.floor());
+        self.log.set_released(state.released());
         self.applied = applied.log_id.map(to_raft);
         self.membership = stored_membership(applied.membership, &self.applied_members)?;
         self.log.set_sends(state.sends());

@@ -1,17 +1,17 @@
-//! Purges the log below the state's floor. Each node does so independently, since equal states have
-//! equal floors.
+//! Removes the dead segments: those below the state's floor, and those that it has released. Each
+//! node does so independently, since equal states have equal dead segments.
 //!
 //! Raft purges entries only up to a snapshot, because a replica that lacks them needs one. A new
-//! snapshot is created only if the last does not cover the entries to purge. That is rare, since
-//! each one covers the log up to its end at the time.
+//! snapshot is created only if the last does not cover the entries to purge. Each one covers
+//! the log up to its end at the time. Older segments that are still live stay as plain data files.
 //!
-//! A replica that is offered a snapshot may remove more, see [`Remover::remove_below`].
+//! A replica that is offered a snapshot may remove more, see [`Remover::make_room`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use commitlog::position::{LogId, LogOffset};
-use commitlog::{Bug, CommitLog, Removable};
+use commitlog::{Bug, CommitLog, Removable, Spans};
 use futures::FutureExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use proto::ErrorChain;
@@ -29,7 +29,7 @@ use crate::replica::stats::MaintenanceCounters;
 use crate::snapshot::store::{SnapshotStore, StoredSnapshot};
 use crate::{Applied, ApplyError, Error, snapshot};
 
-/// Interval between checks of the floor.
+/// Interval between checks for dead segments.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for Raft to purge entries; the next check retries.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,14 +53,19 @@ impl Purger {
         let mut ticks = interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut renewed_at = log.state().end;
+        let mut refreshed_at = None;
         loop {
             ticks.tick().await;
             self.refill_reserve().await;
             self.rebuild_if_corrupt().await;
 
             // 1. Find the segments to remove, and whether the current snapshot is recent enough.
-            let removable = self.remover.removable(view.floor());
-            let is_snapshot_outdated = match removable {
+            let applied = view.watermarks.marks().applied;
+            if std::mem::replace(&mut refreshed_at, applied) != applied {
+                self.remover.refresh_released().await;
+            }
+            let removable = self.remover.removable(&view.dead());
+            let is_snapshot_outdated = match &removable {
                 Some(removable) => !self.remover.covers(removable),
                 None => store.last().is_some() && self.is_old(renewed_at),
             };
@@ -144,43 +149,51 @@ pub(crate) struct Remover {
 }
 
 impl Remover {
-    /// Removes the applied segments that are entirely below `start`, where another replica's log
-    /// begins.
+    /// Removes the applied segments within `dead`, which another replica has removed from its log.
     ///
-    /// They are below the floor of a committed state, so they will never be read again, even on
-    /// this node, which has not reached that state: a replica leads only after applying all
-    /// committed entries. The newest segment stays, and with it the last entry, which decides whom
-    /// this node may vote for. If another leader catches this node up from the log instead, it is
-    /// complete again once it has applied that floor.
+    /// They are dead in a committed state, so they will never be read again, even on this node,
+    /// which has not reached that state: a replica leads only after applying all committed entries.
+    /// The newest segment stays, and with it the last entry, which decides whom this node may vote
+    /// for. If another leader catches this node up from the log instead, it is complete again once
+    /// it has reached that state.
     ///
     /// # Errors
     /// No snapshot of the applied state could be created, and nothing was removed.
-    pub(crate) async fn remove_below(&self, start: LogOffset) -> Result<(), snapshot::Error> {
-        let Some(removable) = self.removable(start) else { return Ok(()) };
-        let _loan = if self.covers(removable) { None } else { self.build().await? };
+    pub(crate) async fn make_room(&self, dead: &Spans) -> Result<(), snapshot::Error> {
+        let Some(removable) = self.removable(dead) else { return Ok(()) };
+        let _loan = if self.covers(&removable) { None } else { self.build().await? };
         self.remove(removable).await;
         Ok(())
     }
 
     /// Whether the log holds all data that the state refers to. It does not after
-    /// [`Remover::remove_below`], until the newer state arrives.
+    /// [`Remover::make_room`] or after an installation, until the state has caught up.
     pub(crate) fn is_complete(&self) -> bool {
-        self.log.state().start <= self.view.floor()
+        // In this order, because a segment is dead before it is removed.
+        let removed = self.log.reader().removed();
+        let dead = self.view.dead();
+        removed.iter().all(|span| dead.covers(&span))
     }
 
-    /// The fully applied segments that are entirely below `floor`.
-    fn removable(&self, floor: LogOffset) -> Option<Removable> {
-        let applied = self.view.watermarks.marks().applied;
-        let mut removable = self.log.removable_below(floor)?;
-        while Some(removable.purge.index) > applied {
-            removable = self.log.removable_below(LogOffset(removable.below.0 - 1))?;
-        }
-        Some(removable)
+    /// Brings the view's released segments up to the applied state.
+    pub(crate) async fn refresh_released(&self) {
+        let refreshed = self.raft.with_state_machine(|machine: &mut Machine| {
+            machine.publish_released();
+            async {}.boxed()
+        });
+        // It fails only if Raft has stopped, and an older value removes less.
+        let _ = refreshed.await;
     }
 
-    /// Whether the current snapshot covers the entries to purge.
-    fn covers(&self, removable: Removable) -> bool {
-        Some(removable.purge) <= self.store.last()
+    /// The segments within `dead` that are applied, like the first entry after them.
+    fn removable(&self, dead: &Spans) -> Option<Removable> {
+        self.log.removable(dead, self.view.watermarks.marks().applied?)
+    }
+
+    /// Whether the current snapshot covers the entries to purge. Its own entry must stay in the
+    /// log, which is sent with it up to that entry.
+    fn covers(&self, removable: &Removable) -> bool {
+        Some(removable.purge) < self.store.last()
     }
 
     /// Creates a snapshot of the applied state, using the reserve if the disk is full. Keep the
@@ -221,7 +234,7 @@ impl Remover {
 
     /// Purges the entries in Raft, and deletes their segments. A snapshot must cover them.
     async fn remove(&self, removable: Removable) {
-        let Removable { purge, below } = removable;
+        let Removable { purge, segments } = removable;
 
         // 1. Raft must give up the entries before their files are deleted.
         if !self.purge_in_raft(purge).await {
@@ -232,24 +245,31 @@ impl Remover {
         let applied = self.view.watermarks.marks().applied;
         assert!(Some(purge.index) <= applied, "removing up to {purge:?}, but applied {applied:?}");
 
-        // 3. Delete the files.
-        match self.delete_segments(below).await {
+        // 3. Delete the files. The marker of a gap is empty, but a full disk may refuse even that.
+        let mut deleted = self.delete_segments(segments.clone()).await;
+        if deleted.as_ref().is_err_and(commitlog::Error::is_disk_full)
+            && let Some(_loan) = self.reserve.lend()
+        {
+            deleted = self.delete_segments(segments).await;
+        }
+        match deleted {
             Ok(()) => {
-                tracing::info!(start = %self.log.state().start, "log purged");
+                let start = self.log.state().start;
+                tracing::info!(%start, bytes = self.log.bytes(), "log purged");
             }
             Err(error) => {
-                tracing::warn!(error = %ErrorChain(&error), "failed to remove the log's oldest segments");
+                tracing::warn!(error = %ErrorChain(&error), "failed to remove dead segments; the next check retries");
             }
         }
     }
 
-    async fn delete_segments(&self, below: LogOffset) -> Result<(), commitlog::Error> {
+    async fn delete_segments(&self, segments: Spans) -> Result<(), commitlog::Error> {
         let (sender, removed) = oneshot::channel();
         let done = Box::new(move |result| {
             // The receiver is awaited below.
             let _ = sender.send(result);
         });
-        self.log.remove_below(below, done)?;
+        self.log.remove(segments, done)?;
         removed.await.unwrap_or(Err(commitlog::Error::Closed))
     }
 }

@@ -74,10 +74,17 @@ impl Reader {
     }
 
     /// Reads entries from `from` on, until their bodies total `max_bytes`; at least one if the log
-    /// has one. They may be uncommitted. Entries without commands are returned as blank.
+    /// has one. They may be uncommitted. Entries without commands are returned as blank. If
+    /// `from` was removed, they begin with the next entry that the log holds.
     pub fn entries(&self, from: LogIndex, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
         let log = self.log.get().ok_or(ReadError::NotFormed)?;
-        let frames = log.frames(from..LogIndex(u64::MAX), max_bytes)?;
+        let mut from = from;
+        let frames = loop {
+            match log.frames(from..LogIndex(u64::MAX), max_bytes) {
+                Err(commitlog::Error::Purged { first }) if first > from => from = first,
+                read => break read?,
+            }
+        };
         let entry = |frame: commitlog::Frame| {
             let record = frame.record;
             let payload = match record.kind {

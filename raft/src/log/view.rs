@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use commitlog::Spans;
 use commitlog::position::{LogId, LogIndex, LogOffset};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -29,6 +30,8 @@ pub(crate) struct LogView {
     last_stamp: AtomicU64,
     /// The lowest offset that the state may still read.
     floor: AtomicU64,
+    /// The segments that the state has released. It may lag by a second.
+    released: Mutex<Spans>,
     sends: Mutex<Option<Sends>>,
     /// The last entry that counts as stored on this node.
     stored: watch::Sender<Option<LogIndex>>,
@@ -57,6 +60,7 @@ impl LogView {
             last: Mutex::new(last),
             last_stamp: AtomicU64::new(last_stamp),
             floor: AtomicU64::new(0),
+            released: Mutex::default(),
             sends: Mutex::default(),
             stored: watch::Sender::new(last.map(|last| last.index)),
             applied: Notify::new(),
@@ -141,9 +145,14 @@ impl LogView {
         self.stored.send_replace(Some(log_last.index));
     }
 
-    /// The lowest offset that the state may still read.
-    pub(crate) fn floor(&self) -> LogOffset {
-        LogOffset(self.floor.load(Ordering::Acquire))
+    /// The offsets that the state never reads again: those below its floor, and the released ones.
+    pub(crate) fn dead(&self) -> Spans {
+        let floor = LogOffset(self.floor.load(Ordering::Acquire));
+        std::iter::once(LogOffset(0)..floor).chain(self.released.lock().iter()).collect()
+    }
+
+    pub(crate) fn set_released(&self, released: Spans) {
+        *self.released.lock() = released;
     }
 
     pub(crate) fn set_floor(&self, floor: LogOffset) {

@@ -549,7 +549,7 @@ impl NetSnapshot<TypeConfig> for Client {
         let push = SnapshotPush { link: self.link(), source };
         let overdue = async {
             match self.purge_delay() {
-                Some(delay) => delay.start_overdue().await,
+                Some(delay) => delay.log_overdue().await,
                 None => std::future::pending().await,
             }
         };

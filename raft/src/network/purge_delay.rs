@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::log::view::LogView;
 
-/// The segments below the floor that a transfer may keep.
+/// The dead segments that a transfer may keep.
 const MAX_HELD_SEGMENTS: u64 = 2;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -24,8 +24,12 @@ pub(super) struct PurgeDelay {
 }
 
 impl PurgeDelay {
+    /// Whether too much of the log from `offset` on is dead and still there.
     fn is_overdue(&self, offset: LogOffset) -> bool {
-        offset.0 + MAX_HELD_SEGMENTS * self.segment_size < self.view.floor().0
+        let later = offset..LogOffset(u64::MAX);
+        let dead = self.view.dead().within(&later).bytes();
+        let allowed = MAX_HELD_SEGMENTS * self.segment_size;
+        dead > allowed && dead > allowed + self.log.reader().removed().within(&later).bytes()
     }
 
     /// Whether the entry at `index` should be purged by now.
@@ -33,8 +37,8 @@ impl PurgeDelay {
         self.log.reader().approximate_offset(index).is_some_and(|offset| self.is_overdue(offset))
     }
 
-    /// Returns once the start of the log should be purged, at once if that is so now.
-    pub(super) async fn start_overdue(&self) {
+    /// Returns once the log should be purged, at once if that is so now.
+    pub(super) async fn log_overdue(&self) {
         while !self.is_overdue(self.log.state().start) {
             sleep(CHECK_INTERVAL).await;
         }

@@ -139,7 +139,13 @@ pub(crate) async fn serve(
 fn extent(log: &CommitLog, base: LogOffset, upto: LogIndex) -> Result<Extent, commitlog::Error> {
     let reader = log.reader();
     let missing = || commitlog::Error::Missing { file: commitlog::segment_name(base) };
-    let last = reader.frames(upto..upto.next(), 0)?;
+    let last = match reader.frames(upto..upto.next(), 0) {
+        // A lagging replica's last entry may lie in a gap here, after the segment that it wants.
+        Err(commitlog::Error::Purged { first }) if Some(first) <= log.state().committed => {
+            reader.frames(first..first.next(), 0)?
+        }
+        read => read?,
+    };
     let last = last.first().ok_or_else(missing)?.record.log_id;
     let extents = reader.extents(last)?;
     extents.into_iter().find(|extent| extent.base == base).ok_or_else(missing)

@@ -280,6 +280,11 @@ impl<O: Send + 'static> Group<O> {
         Some(log.start..log.end)
     }
 
+    /// Bytes in this node's segment files: [`Group::log_span`] without its gaps.
+    pub fn log_bytes(&self) -> u64 {
+        self.inner.shared.log.get().map_or(0, |log| log.bytes())
+    }
+
     /// Bytes of this node's log that are not durable yet.
     pub fn unsynced_bytes(&self) -> u64 {
         let log = self.inner.shared.log.get().map(|log| log.state());
@@ -541,7 +546,16 @@ impl Inner {
             }
             tokio::time::sleep(APPLIED_POLL).await;
         }
+
+        // The log must hold what the snapshot refers to. So it is pinned and checked first: a later
+        // state refers to no segment that is dead now.
         let receiver = &consensus.receiver;
+        let _pin = receiver.log.pin();
+        receiver.remover.refresh_released().await;
+        if !receiver.remover.is_complete() {
+            return Err(BackupError::NotWhole);
+        }
+
         let stored =
             create_snapshot(&consensus.raft, &receiver.store, &self.shared.stats, None).await?;
         let upto = match options.reach {
@@ -549,6 +563,7 @@ impl Inner {
             BackupTarget::Stored => receiver.log.state().last.unwrap_or(stored.manifest.last),
         };
         let files = PinnedFiles::collect(stored, receiver.log.clone(), upto).await?;
+        // An installation replaces the log despite the pin.
         if !receiver.remover.is_complete() {
             return Err(BackupError::NotWhole);
         }

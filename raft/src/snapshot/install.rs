@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::mpsc;
 
 use commitlog::position::{LogId, LogOffset};
-use commitlog::{CommitLog, Disk, Replacement, incoming_name};
+use commitlog::{CommitLog, Disk, Gap, Replacement, incoming_name};
 use proto::ErrorChain;
 
 use super::manifest::Manifest;
@@ -99,14 +99,13 @@ fn finish_in_steps(target: Target<'_>, step: Steps<'_>) -> Result<Installed, Err
 
     // 1. Make the log hold the snapshot's last entry, before any state refers to it.
     if holds(log, last)? {
-        // The log reaches back to this node's floor, so it holds all data from the snapshot's floor
-        // on.
+        // The log lacks only segments that are dead in a committed state.
         log.set_committed(last.index);
     } else {
         let end = manifest.log_end.ok_or(Error::Malformed("no end of the log"))?;
-        let first = link_segments(log.disk(), &dir.join(LOG))?;
+        let (first, gaps) = link_segments(log.disk(), &dir.join(LOG))?;
         step(Step::SegmentsLinked)?;
-        replace_log(log, Replacement { first, end, last })?;
+        replace_log(log, Replacement { first, end, last, gaps })?;
     }
     step(Step::LogReplaced)?;
 
@@ -149,10 +148,15 @@ pub(crate) fn holds(log: &CommitLog, id: LogId) -> Result<bool, Error> {
     }
 }
 
-/// Links the segments in `from` into the log's directory; returns the lowest base.
-fn link_segments(disk: &dyn Disk, from: &Path) -> Result<LogOffset, Error> {
+/// Links the segments in `from` into the log's directory; returns the lowest base, and the gaps.
+fn link_segments(disk: &dyn Disk, from: &Path) -> Result<(LogOffset, Vec<Gap>), Error> {
     let mut first = None;
+    let mut gaps = Vec::new();
     for (name, path) in files::list(from)? {
+        if let Some(gap) = Gap::from_marker_name(&name) {
+            gaps.push(gap);
+            continue;
+        }
         let digits = name.strip_suffix(".seg").ok_or(Error::Malformed("a strange segment"))?;
         let base = digits.parse().map_err(|_| Error::Malformed("a strange segment"))?;
         let linked = disk.link_in(&path, &incoming_name(LogOffset(base)));
@@ -160,7 +164,7 @@ fn link_segments(disk: &dyn Disk, from: &Path) -> Result<LogOffset, Error> {
         first.get_or_insert(LogOffset(base));
     }
     disk.sync_dir().map_err(failed("sync the log beside", from))?;
-    first.ok_or(Error::Malformed("no segments"))
+    Ok((first.ok_or(Error::Malformed("no segments"))?, gaps))
 }
 
 fn replace_log(log: &CommitLog, with: Replacement) -> Result<(), Error> {

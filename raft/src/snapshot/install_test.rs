@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use commitlog::{Config, FileDisk, GroupId, Identity, Kind, Record};
+use commitlog::{Config, FileDisk, GroupId, Identity, Kind, Record, Spans};
 use tempfile::TempDir;
 
 use super::super::manifest::tests::manifest;
@@ -95,9 +95,13 @@ impl Replica {
 
     /// Removes the oldest segments.
     fn forget(&self, below: u64) {
-        let removable = self.log().removable_below(LogOffset(below)).unwrap();
+        self.release(&Spans::below(LogOffset(below)));
+    }
+
+    fn release(&self, dead: &Spans) {
+        let removable = self.log().removable(dead, self.log().state().committed.unwrap()).unwrap();
         wait(|done| self.log().purge_to(removable.purge, done));
-        wait(|done| self.log().remove_below(removable.below, done));
+        wait(|done| self.log().remove(removable.segments, done));
     }
 
     fn snapshot(&self) -> std::sync::Arc<StoredSnapshot> {
@@ -220,6 +224,40 @@ fn a_crash_at_any_step_of_an_installation_is_made_good_by_the_next_start() {
     }
 }
 
+/// The receiver's own log ends within a gap, and its first segment is reused.
+#[test]
+fn a_log_with_gaps_is_installed_despite_a_crash_at_any_step() {
+    let from = Replica::with(129);
+    let gaps: Spans = [1..3, 5..6]
+        .map(|gap| LogOffset(gap.start * SEGMENT)..LogOffset(gap.end * SEGMENT))
+        .into_iter()
+        .collect();
+    from.release(&gaps);
+    let purged = from.log().state().purged.unwrap();
+
+    for stop in Step::ALL {
+        let mut to = Replica::with(35);
+        let (received, offer, sent) = transfer(&from, &to);
+        assert_eq!(offer.removed(), gaps);
+        assert!(sent < from.log().bytes() - SEGMENT / 2, "{sent}");
+
+        let _ = install_in_steps(to.target(), &received, &mut |step| {
+            if step == stop { Err(Error::Stopped) } else { Ok(()) }
+        });
+        to.restart();
+        finish(to.target()).unwrap();
+        to.restart();
+
+        assert_eq!(to.log().reader().removed(), gaps, "{stop:?}");
+        assert_eq!(to.log().state().purged, Some(purged), "{stop:?}");
+        for &extent in &offer.segments {
+            let checksum = |replica: &Replica| replica.log().reader().checksum(extent).unwrap();
+            assert_eq!(checksum(&to), checksum(&from), "{stop:?}");
+        }
+        to.check(purged.index.0 + 1, 129, &format!("{stop:?}"));
+    }
+}
+
 #[test]
 fn a_second_crash_while_finishing_is_made_good_too() {
     let from = Replica::with(60);
@@ -335,7 +373,7 @@ fn offers_that_cannot_be_a_log_are_refused() {
     let good = from.offer(&from.snapshot());
     let mut wrong = vec![good.clone(); 5];
     wrong[0].segments.pop();
-    wrong[1].segments.remove(1);
+    wrong[1].segments.swap(0, 1);
     wrong[2].segments.clear();
     wrong[3].segment_size = 4096;
     wrong[4].manifest.group = GroupId(8);

@@ -137,8 +137,8 @@ impl Receiver {
         if self.local.disk().free / 2 >= coming {
             return;
         }
-        let Some(oldest) = offer.segments.first() else { return };
-        let Err(error) = self.remover.remove_below(oldest.base).await else { return };
+        let dead = offer.removed();
+        let Err(error) = self.remover.make_room(&dead).await else { return };
         if matches!(error, Error::Stopped) {
             return;
         }
@@ -147,7 +147,7 @@ impl Receiver {
         let incoming = self.store.incoming();
         let removed = run_blocking(move || files::remove_dir(&incoming)).await;
         let again = match removed {
-            Ok(()) => self.remover.remove_below(oldest.base).await,
+            Ok(()) => self.remover.make_room(&dead).await,
             Err(error) => Err(error),
         };
         if let Err(error) = again {

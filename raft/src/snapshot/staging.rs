@@ -14,8 +14,10 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use commitlog::position::LogOffset;
 use commitlog::{
-    CommitLog, Disk, Extent, FileDisk, GroupId, SegmentLinks, check_segment, segment_name,
+    CommitLog, Disk, Extent, FileDisk, Gap, GroupId, SegmentLinks, Spans, check_segment,
+    segment_name,
 };
 use proto::ErrorChain;
 
@@ -33,7 +35,7 @@ const SYNC_BYTES: u64 = 8 << 20;
 #[derive(Debug, Clone)]
 pub(crate) struct Offer {
     pub(crate) manifest: Manifest,
-    /// The log up to the snapshot's entry, the oldest segment first.
+    /// The log up to the snapshot's entry, the oldest segment first. It may have gaps.
     pub(crate) segments: Vec<Extent>,
     pub(crate) segment_size: u64,
 }
@@ -46,6 +48,13 @@ impl Offer {
             None => Some(self.manifest.files[file].len),
             Some(segment) => self.segments.get(segment).map(|extent| extent.len),
         }
+    }
+
+    /// The offsets that the sender has removed from its log.
+    pub(crate) fn removed(&self) -> Spans {
+        let held = self.segments.iter().map(|extent| extent.base..extent.base + extent.len);
+        let newest = self.segments.last().map_or(LogOffset(0), |newest| newest.base);
+        held.collect::<Spans>().complement_below(newest)
     }
 
     /// # Errors
@@ -63,11 +72,11 @@ impl Offer {
         if newest.last != self.manifest.last || newest.len > segment_size {
             return Err(Error::Malformed("its log does not end with its entry"));
         }
-        let bases = self.segments.iter().map(|extent| extent.base.0);
-        let follow = bases.clone().zip(bases.skip(1)).all(|(a, b)| a + segment_size == b);
+        let ascend = self.segments.is_sorted_by(|a, b| a.base < b.base && a.last < b.last);
+        let aligned = self.segments.iter().all(|extent| extent.base.0 % segment_size == 0);
         let full_len = older.iter().all(|extent| extent.len == segment_size);
-        if !follow || !full_len || newest.base.0 % segment_size != 0 {
-            return Err(Error::Malformed("its segments are not contiguous"));
+        if !ascend || !aligned || !full_len {
+            return Err(Error::Malformed("its segments do not form a log"));
         }
         Ok(())
     }
@@ -322,6 +331,11 @@ impl Staging {
             self.place(segment, extent, &to.join(LOG))?;
         }
         self.check_continuity()?;
+        for gap in Gap::between(&self.offer.segments) {
+            let marker = to.join(LOG).join(gap.marker_name());
+            let created = File::create(&marker).and_then(|file| file.sync_all());
+            created.map_err(failed("create", &marker))?;
+        }
         files::sync_dir(&to.join(STATE))?;
         files::sync_dir(&to.join(LOG))?;
         let end = self.offer.segments.last().map(|newest| newest.base + newest.len);
@@ -357,12 +371,12 @@ impl Staging {
     }
 
     fn check_continuity(&self) -> Result<(), Error> {
-        let checked = self.checked.iter().flatten();
-        for ((older, newer), extent) in
-            checked.clone().zip(checked.skip(1)).zip(&self.offer.segments[1..])
-        {
-            if older.after != newer.before {
-                return Err(Error::Gap { base: extent.base.0 });
+        let checked: Vec<_> =
+            self.offer.segments.iter().zip(self.checked.iter().flatten()).collect();
+        for [(older, older_links), (newer, newer_links)] in checked.array_windows() {
+            let are_adjacent = older.base + older.len == newer.base;
+            if are_adjacent && older_links.after != newer_links.before {
+                return Err(Error::Gap { base: newer.base.0 });
             }
         }
         Ok(())
@@ -385,8 +399,8 @@ fn has_segment(own: &CommitLog, extent: Extent) -> Result<bool, Error> {
     let state = own.state();
     let synced = state.synced >= extent.base + extent.len;
     // The next entry must be committed too: truncating it would modify the segment's padding.
-    let fixed = state.committed > Some(extent.last.index) && state.start <= extent.base;
-    Ok(synced && fixed && holds(own, extent.last)?)
+    let fixed = state.committed > Some(extent.last.index);
+    Ok(synced && fixed && own.reader().has_segment(extent.base) && holds(own, extent.last)?)
 }
 
 fn disk(dir: &Path) -> Result<Arc<dyn Disk>, Error> {

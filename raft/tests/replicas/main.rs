@@ -4,6 +4,7 @@
 
 mod bootstrap;
 mod frames;
+mod gaps;
 mod membership;
 mod overload;
 mod reads;

@@ -3,17 +3,15 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, FORGET, MockStateMachine, TIMEOUT, eventually};
+use crate::support::{Cluster, FORGET, MockStateMachine, SEGMENT, TIMEOUT, eventually};
 use raft::{Config, Limits, LogIndex, LogOffset};
-
-const SEGMENT: u64 = 256 << 10;
 
 /// A group whose logs have many small segments.
 fn group() -> Cluster {
     group_with(|_| {})
 }
 
-fn group_with(change: impl Fn(&mut Config)) -> Cluster {
+pub(crate) fn group_with(change: impl Fn(&mut Config)) -> Cluster {
     let mut cluster = Cluster::new(3);
     for node in cluster.nodes.values_mut() {
         node.config.segment_size = SEGMENT;
@@ -31,7 +29,7 @@ fn group_with(change: impl Fn(&mut Config)) -> Cluster {
 }
 
 /// Proposes `count` commands of 10 kB on the current leader.
-fn write(cluster: &Cluster, name: &str, count: usize) {
+pub(crate) fn write(cluster: &Cluster, name: &str, count: usize) {
     for number in 0..count {
         cluster.propose(&format!("{name} {number} {}", "x".repeat(10_000)));
     }

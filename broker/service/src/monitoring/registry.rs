@@ -100,6 +100,8 @@ pub struct Sample {
     pub kept: RetentionStats,
     /// Start and end offset of the log on this node.
     pub log: Range<u64>,
+    /// Bytes of the log on this node, without its gaps.
+    pub log_bytes: u64,
     /// Number and duration of log fsyncs.
     pub syncs: SyncStats,
     /// Age in ms of the oldest retained segment.
@@ -190,7 +192,7 @@ const GAUGES: [(&str, &str, Source); 26] = [
     ("log_start_offset", "Start offset of the log on this node", |s| s.log.start),
     ("log_end_offset", "End offset of the log on this node", |s| s.log.end),
     ("log_floor_offset", "Log offset below which nothing is retained", |s| s.kept.floor.0),
-    ("log_retained_bytes", "Bytes of the log on this node", |s| s.log.end - s.log.start),
+    ("log_retained_bytes", "Bytes of the log on this node", |s| s.log_bytes),
     ("log_live_bytes", "Bytes of retained messages", |s| s.kept.bytes),
     ("log_carried_bytes", "Bytes of messages relocated so that old segments can be deleted", |s| {
         s.kept.carried_bytes
@@ -527,8 +529,7 @@ impl Metrics {
         }
         let mut page = String::new();
         let registry = self.registry.lock();
-        let storage =
-            Storage { bytes: sample.log.end - sample.log.start, reserve_ms: sample.oldest_ms };
+        let storage = Storage { bytes: sample.log_bytes, reserve_ms: sample.oldest_ms };
         text::encode_registry(&mut page, &registry)
             .and_then(|()| self.rocketmq.write(&mut page, storage, group_stats, by_type))
             .and_then(|()| text::encode_eof(&mut page))

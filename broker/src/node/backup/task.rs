@@ -10,7 +10,7 @@ use bytes::Bytes;
 use commitlog::EntryInfo;
 use futures::future::BoxFuture;
 use proto::{Timestamp, backup_rpc::Manifest};
-use raft::{GroupId, LogIndex, LogOffset, ReadError, SnapshotFiles, Term};
+use raft::{GroupId, LogIndex, LogOffset, ReadError, SnapshotFiles, Spans, Term};
 use raftmq_backup::{Replica, ReplicaError, Schedule, Snapshot, Store};
 use tokio::time::timeout;
 
@@ -118,6 +118,14 @@ impl Replica for Leader {
 
     fn log_span(&self) -> Range<LogOffset> {
         self.broker.replica.group.log_span().unwrap_or_default()
+    }
+
+    fn removed(&self) -> Spans {
+        self.read(|log| Ok(log.removed())).unwrap_or_default()
+    }
+
+    fn released(&self) -> Spans {
+        self.broker.view.read(State::released_segments)
     }
 
     fn applied(&self) -> LogIndex {

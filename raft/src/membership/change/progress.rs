@@ -192,7 +192,8 @@ impl ProgressTracker {
             let matched = matched.map(|matched| LogIndex(matched.index()));
             let at = self.end_of(matched, state.start);
             let entries = last.saturating_sub(matched.map_or(0, |matched| matched.0));
-            let bytes = if entries == 0 { 0 } else { state.end.0.saturating_sub(at.0) };
+            let behind = state.end.0.saturating_sub(at.0).min(self.log.bytes());
+            let bytes = if entries == 0 { 0 } else { behind };
             if sample {
                 track.sample(now, at);
             }

@@ -22,7 +22,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use raft::{
     Applied, ApplyError, Change, ChangeError, ChangeOutcome, ChangeRefusal, Checkpoint,
     CheckpointError, Config, DiskSpaceCheck, Entry, Error, Group, LogId, LogOffset, NodeId,
-    Payload, ProposeError, Refusal, Runtimes, Secret, StateMachine, Status, Term,
+    Payload, ProposeError, Refusal, Runtimes, Secret, Spans, StateMachine, Status, Term,
 };
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -70,6 +70,13 @@ pub struct MockState {
 
 /// A command that moves the floor to itself.
 pub const FORGET: &str = "forget";
+
+/// A command that releases the log before it, except for the segments with a [`KEEP`] command.
+pub const RELEASE: &str = "release";
+/// The prefix of commands that [`RELEASE`] leaves.
+pub const KEEP: &str = "keep";
+/// The segment size of groups that purge their logs.
+pub const SEGMENT: u64 = 256 << 10;
 
 /// Blocks a state machine while it is closed.
 #[derive(Debug, Clone, Default)]
@@ -165,6 +172,17 @@ impl StateMachine for MockStateMachine {
 
     fn floor(&self) -> LogOffset {
         self.state.lock().unwrap().floor
+    }
+
+    fn released(&self) -> Spans {
+        let state = self.state.lock().unwrap();
+        let bases = |prefix: &'static str| {
+            let commands = state.commands.iter();
+            let found = commands.filter(move |(_, bytes)| bytes.starts_with(prefix.as_bytes()));
+            found.map(|(position, _)| LogOffset(position.0 / SEGMENT * SEGMENT))
+        };
+        let kept: Spans = bases(KEEP).map(|base| base..base + SEGMENT).collect();
+        kept.complement_below(bases(RELEASE).max().unwrap_or_default())
     }
 
     fn room(&self) -> DiskSpaceCheck {

@@ -46,7 +46,7 @@ pub(super) fn first_consumed_at(
     let goes_on = |searched| searched < MAX_SEARCH_BYTES && Instant::now() < until;
     while next <= applied && goes_on(searched) && !wanted.groups.is_empty() {
         let entries = log.entries(next, CHUNK)?;
-        if entries.is_empty() {
+        if entries.first().is_none_or(|first| first.log_id.index > applied) {
             break;
         }
         for entry in entries.into_iter().take_while(|entry| entry.log_id.index <= applied) {
@@ -69,7 +69,7 @@ pub(super) fn first_consumed_at(
     Ok(found)
 }
 
-/// The first entry stamped at or after `time`. An unreadable entry was purged, so it is earlier.
+/// The first entry stamped at or after `time`. An unreadable entry counts as earlier.
 fn first_since(log: &Reader, applied: LogIndex, time: Timestamp) -> LogIndex {
     let mut low = 0;
     let mut high = applied.0 + 1;

@@ -96,10 +96,11 @@ impl View {
         self.state.read().level()
     }
 
-    /// Whether `position` is below the floor. Nothing refers to it any more, so the caller must
-    /// look the message up again.
+    /// Whether `position` is below the floor or in a released segment. Nothing refers to it any
+    /// more, so the caller must look the message up again.
     pub fn is_gone(&self, position: LogOffset) -> bool {
-        position < self.state.read().floor()
+        let state = self.state.read();
+        position < state.floor() || state.released_segments().covers(&(position..position + 1))
     }
 
     /// See [`State::is_lost`].

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use commitlog::{Bug, position::LogOffset};
+use commitlog::{Bug, Spans, position::LogOffset};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use proto::{QueueId, QueueOffset, Timestamp};
 use raft::Sends;
@@ -132,6 +132,10 @@ impl StateMachine for Machine {
         self.state.read().floor()
     }
 
+    fn released(&self) -> Spans {
+        self.state.read().released_segments()
+    }
+
     fn sends(&self) -> Option<Sends> {
         self.state.read().total_sends()
     }
@@ -218,6 +222,15 @@ impl StateMachine for Machine {
 }
 
 impl State {
+    /// The offsets of the segments that are released and have no references.
+    #[must_use]
+    pub fn released_segments(&self) -> Spans {
+        let below = self.released_below();
+        let live = self.live_segments().map(|(base, _)| base).take_while(|base| *base < below);
+        let live: Spans = live.map(|base| base..base + self.segment()).collect();
+        live.complement_below(below)
+    }
+
     /// Only for the injected bug [`Bug::B18`].
     fn inject_message_loss(&mut self) {
         for topic in self.catalog.topics.ids().collect::<Vec<_>>() {
