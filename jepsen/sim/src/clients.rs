@@ -75,6 +75,9 @@ impl Clients {
                 tasks.spawn(self.clone().consume_fifo());
             }
         }
+        if self.world.plan.has_backlog() {
+            tasks.spawn(self.clone().keep_backlog());
+        }
         tasks.spawn(self.clone().expire());
         let (sender, stopped) = oneshot::channel();
         tasks.spawn(self.handle_requests(sender));
@@ -213,15 +216,30 @@ impl Clients {
         }
     }
 
+    pub(crate) fn has_gap(&self) -> bool {
+        self.group.log_span().is_some_and(|span| self.group.log_bytes() < span.end - span.start)
+    }
+
     fn serial(&self, entry: &QueueEntry) -> Option<Serial> {
+        let serial = self.read_body(entry)?;
+        self.world.ledger.appeared(serial, entry.visible);
+        Some(serial)
+    }
+
+    /// Reads and checks the body of a message, and returns its serial number.
+    pub(crate) fn read_body(&self, entry: &QueueEntry) -> Option<Serial> {
         let journal = &self.world.journal;
         let bytes = match self.group.reader().bytes(entry.position, entry.len) {
             Ok(bytes) => bytes,
             Err(error) => {
                 // The message may have expired since, and its segment been deleted.
                 let may_read = !self.node.disk().crashed() && !self.node.may_fail();
-                if may_read && self.state.read().floor() <= entry.position {
-                    let at = entry.position;
+                let at = entry.position;
+                let is_live = {
+                    let state = self.state.read();
+                    state.floor() <= at && !state.released_segments().covers(&(at..at + 1))
+                };
+                if may_read && is_live {
                     journal.violated(format_args!("the message at {at} cannot be read: {error}"));
                 }
                 return None;
@@ -231,7 +249,6 @@ impl Clients {
         if bytes != body(serial, self.world.plan.body) {
             journal.violated(format_args!("message {serial} has a corrupt body"));
         }
-        self.world.ledger.appeared(serial, entry.visible);
         Some(serial)
     }
 

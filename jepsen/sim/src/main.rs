@@ -8,6 +8,7 @@
 #![allow(clippy::print_stdout, reason = "the result goes to standard output")]
 
 mod args;
+mod backlog;
 mod clients;
 mod clocks;
 mod consumers;

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_state::machine::{Machine, Outcome};
-use raft::Sends;
 use raft::{Applied, ApplyError, Checkpoint, Entry, LogOffset, Payload, Scrub, StateMachine};
+use raft::{Sends, Spans};
 
 use crate::journal::fingerprint;
 use crate::node::Node;
@@ -81,6 +81,10 @@ impl StateMachine for Observed {
 
     fn floor(&self) -> LogOffset {
         self.machine.floor()
+    }
+
+    fn released(&self) -> Spans {
+        self.machine.released()
     }
 
     fn checkpoint(&self) -> Checkpoint {

@@ -38,6 +38,11 @@ impl Plan {
         Plan { nodes: 3, standbys: *[1, 3, 3].choose(random).expect("a non-empty list"), ..self }
     }
 
+    /// Whether a topic keeps its messages, so that the logs get gaps. A third of the plans do.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.retained.is_multiple_of(3)
+    }
+
     pub(crate) fn draw(random: &mut StdRng) -> Plan {
         const UNIT: u64 = 4096;
         let heartbeat = *[50, 100, 200].choose(random).expect("a non-empty list");

@@ -8,8 +8,8 @@ use broker_state::machine::{
     TopicConfig, Verdict,
 };
 use jepsen::history::{Call, Message, Resolution, Response};
-use proto::QueueId;
 use proto::v2::{MessageType, Permission};
+use proto::{QueueId, Topic};
 use raft::ProposeError;
 
 use crate::clients::{Clients, body};
@@ -64,7 +64,7 @@ impl Clients {
             Ok(Outcome::Rejected(_)) => {
                 recorder.fail(invocation);
                 ledger.rejected(serial, first);
-                self.create_topic().await;
+                self.create_topic(self.topic.clone(), self.world.plan.queues).await;
             }
             Ok(other) => self.unexpected("a send", &other),
             Err(ProposeError::Unknown) => {
@@ -174,8 +174,7 @@ impl Clients {
         }
     }
 
-    async fn create_topic(&self) {
-        let queues = self.world.plan.queues;
+    pub(crate) async fn create_topic(&self, topic: Topic, queues: u32) {
         let config = TopicConfig {
             queues,
             permission: Permission::ReadWrite,
@@ -183,7 +182,7 @@ impl Clients {
             placement: vec![(broker_name(), queues)],
             version: 1,
         };
-        let put = PutTopic { topic: self.topic.clone(), config, create_only: true };
+        let put = PutTopic { topic, config, create_only: true };
         // On failure, the next rejected sender retries.
         let _ = self.propose(&Command::PutTopic(put)).await;
     }

@@ -28,8 +28,8 @@ enum Part {
     Scenarios(Work),
 }
 
-/// The repeated sequence of runs, with every workload and scenario. It takes about 19 minutes.
-const ROUND: [Part; 10] = [
+/// The repeated sequence of runs, with every workload and scenario. It takes about 20 minutes.
+const ROUND: [Part; 11] = [
     Part::Faults(("log+offset", 3, MANY_CLIENTS)),
     Part::Scenarios(("log+offset", 3, MANY_CLIENTS)),
     Part::Faults(("queue+meta", 5, FEWER_CLIENTS)),
@@ -38,6 +38,7 @@ const ROUND: [Part; 10] = [
     Part::Faults(("txn+broadcast", 3, MANY_CLIENTS)),
     Part::Scenarios(("log", 5, MANY_CLIENTS)),
     Part::Scenarios(("delay+queue", 3, FEWER_CLIENTS)),
+    Part::Scenarios(("offset", 3, FEWER_CLIENTS)),
     Part::Faults(("delay+rebalance", 3, FEWER_CLIENTS)),
     Part::Faults(("mix", 3, MIX_CLIENTS)),
 ];

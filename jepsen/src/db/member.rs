@@ -260,8 +260,11 @@ impl Member {
         let mut starts: Vec<u64> =
             files.flatten().filter_map(|file| start_offset(file.file_name())).collect();
         starts.sort_unstable();
-        let size = starts.windows(2).map(|pair| pair[1] - pair[0]).min();
-        size.zip(starts.last()).map_or(0, |(size, last)| last / size)
+        // Neighbours may have a gap between them, but the size of each file is the segment size.
+        let newest =
+            starts.last().map(|start| disk.data().join(format!("raft/log/{start:020}.seg")));
+        let size = newest.and_then(|path| path.metadata().ok()).map(|file| file.len());
+        size.zip(starts.last()).and_then(|(size, last)| last.checked_div(size)).unwrap_or(0)
     }
 
     /// Its disk; only brokers have one.

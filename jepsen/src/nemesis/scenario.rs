@@ -3,6 +3,7 @@
 //! Each scenario verifies that its target condition occurred and records that in the history. A run
 //! in which it did not is inconclusive.
 
+mod backlog;
 mod damage;
 mod filler;
 mod leaders;
@@ -19,6 +20,7 @@ use super::{Class, Tools};
 use crate::history::Observation;
 use scene::Scene;
 
+pub use backlog::BACKLOG_LIMIT;
 pub use filler::RETENTION;
 
 /// The prefix of scenario names in `--nemesis`.
@@ -87,6 +89,9 @@ scenarios! {
     DamagedVoter = "damaged-voter", 3, [PartOne, Kill], damage::damaged_voter;
     /// Cuts the power of all nodes after the log has purged its oldest segments.
     PurgeThenPower = "purge-then-power", 3, [PowerAll], power::after_purge;
+    /// Leaves a backlog that outlives its retention time, until other traffic has left gaps in the
+    /// log. A follower gets them with a snapshot, all nodes lose power, and the backlog is read.
+    Backlog = "backlog", 3, [Kill, PowerAll], backlog::outlives_traffic;
     /// Fails a sync of the log, then cuts the power.
     Fsyncgate = "fsyncgate", 3, [ErrorSync, Power], damage::fsyncgate;
     /// Fills the leader's disk, then frees the space.
@@ -123,6 +128,8 @@ impl Scenario {
     pub fn workload(self) -> &'static str {
         match self {
             _ if self.cuts_log() => "meta",
+            // The backlog must not share a run with the scenarios that evict unread messages.
+            Self::Backlog => "offset",
             // Time determines when messages are due and when leases expire.
             Self::ClockLead => "delay+queue",
             // Five nodes leave no capacity for more on a small machine.
@@ -164,7 +171,7 @@ mod tests {
             assert_eq!(Scenario::of(scenario.name()), Some(*scenario));
             assert!(!scenario.classes().is_empty());
         }
-        assert_eq!(Scenario::ALL.len(), 17);
+        assert_eq!(Scenario::ALL.len(), 18);
         assert_eq!(Scenario::of("earthquake"), None);
     }
 }

@@ -26,8 +26,8 @@ use crate::db::{Cluster, ClusterConfig, Memory};
 use crate::generator::DUE_WITHIN;
 use crate::history::{Call, Key, Limits, MinCoverage, Observation, Plan, Workload};
 use crate::nemesis::{
-    self, ActiveDelays, Class, ClockFiles, EffectCounters, Need, RETENTION, Scenario,
-    ScenarioQueries, Schedule, Step, Target, Tools,
+    self, ActiveDelays, BACKLOG_LIMIT, Class, ClockFiles, EffectCounters, Need, RETENTION,
+    Scenario, ScenarioQueries, Schedule, Step, Target, Tools,
 };
 use crate::net::{Rules, Switch};
 
@@ -248,6 +248,13 @@ impl Session<'_> {
         }
         if self.cuts_log()? {
             settings.extend(RETENTION.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        }
+        if self.options.scenarios()?.contains(&Scenario::Backlog) {
+            ensure!(
+                !self.cuts_log()?,
+                "scenario:backlog cannot run beside one that evicts messages"
+            );
+            settings.push((BACKLOG_LIMIT.0.to_owned(), BACKLOG_LIMIT.1.to_owned()));
         }
         if self.options.workloads()?.contains(&Workload::Acl) {
             settings.push(("auth.mode".to_owned(), "enforce".to_owned()));

@@ -35,6 +35,7 @@ mod interrupted_responses;
 mod kill_points;
 mod listeners;
 mod lite;
+mod log_gaps;
 mod manual;
 mod membership;
 mod mqadmin;
