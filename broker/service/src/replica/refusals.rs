@@ -9,6 +9,7 @@ use proto::Topic;
 use tracing::{info, warn};
 
 use super::{Error, Replica};
+use crate::machine::State;
 
 #[derive(Debug, Default)]
 pub struct Refusals {
@@ -79,8 +80,7 @@ impl Replica {
 
     /// The size of this replica's segment files.
     pub(crate) fn log_bytes(&self) -> u64 {
-        let segment = self.view.read(crate::machine::State::segment);
-        let span = self.group.log_span().unwrap_or_default();
-        (span.end.0 - span.start.0).next_multiple_of(segment)
+        let segment = self.view.read(State::segment);
+        self.group.log_bytes().next_multiple_of(segment)
     }
 }
