@@ -5,6 +5,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use proto::admin::TopicOptions;
 use proto::{ConsumerGroup, Topic};
 
 use super::RetentionOps;
@@ -136,7 +137,7 @@ impl Limits {
             let (is_wanted, route_version) = view.read(|state| {
                 let options = state.catalog.options_of_topic(&topic);
                 let version = state.topic(&topic).map_or(0, |known| known.config().version);
-                (options.is_some_and(|options| options.expire_unread()), version)
+                (options.is_some_and(TopicOptions::expire_unread), version)
             });
             let is_own =
                 grace.is_switched_on(&mut tracked.expire_unread, is_wanted, || route_version);

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use proto::admin::TopicOptions;
 use proto::trace::trace_topic;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
@@ -24,7 +25,7 @@ impl Protection {
     /// By the stored settings, as it will be once no grace period delays it.
     pub(crate) fn configured(state: &State, topic: &Topic, expires_all_unread: bool) -> Self {
         let catalog = &state.catalog;
-        let is_own = catalog.options_of_topic(topic).is_some_and(|options| options.expire_unread());
+        let is_own = catalog.options_of_topic(topic).is_some_and(TopicOptions::expire_unread);
 
         // The owner of retries or dead letters need not have read them.
         let owners = state.waiters(topic, QueueId(0)).into_iter().map(|waiter| waiter.group);

@@ -25,7 +25,7 @@ use super::space::{Disks, Log, RecentSizes, Shortage, Step};
 use super::trim::{Trim, Trimmed};
 use super::{RetentionOps, pressure, refusal, relocate};
 use crate::machine::{
-    CheckTransactions, Command, ExpireTransactions, ExpiryBounds, ReleaseSegments,
+    CheckTransactions, Command, ExpireTransactions, ExpiryBounds, ReleaseSegments, State,
 };
 use crate::monitoring::EvictionCause;
 use crate::replica::refusals::Reasons;
@@ -66,7 +66,7 @@ pub async fn run(ops: Arc<RetentionOps>) {
     };
     loop {
         changed.mark_unchanged();
-        let measured_end = task.ops.view.read(|state| state.last_segment());
+        let measured_end = task.ops.view.read(State::last_segment);
         let more = match task.round().await {
             Ok(more) => more,
             Err(error) => {
@@ -206,7 +206,7 @@ impl Task {
 
     /// Resolves once the log has grown beyond the segment at `base`.
     async fn next_segment(&self, base: LogOffset) {
-        while self.ops.view.read(|state| state.last_segment()) == base {
+        while self.ops.view.read(State::last_segment) == base {
             tokio::time::sleep(GROWTH_INTERVAL).await;
         }
     }
