@@ -180,7 +180,7 @@ async fn an_offset_in_one_broker_group_holds_the_messages_of_the_other() {
 
     let second = cluster.groups[1].leader().await.0;
     let lag = eventually("broker-b hears of the consumer group", CATCH_UP, async || {
-        match second.metric("raftmq_consumer_lag_messages").await {
+        match second.metric("rocketmq_consumer_lag_messages").await {
             Ok(lag) if lag > 0.0 => Ok(lag),
             other => Err(format!("{other:?}")),
         }

@@ -48,13 +48,16 @@ async fn a_backlog_that_fills_the_disk_is_refused_and_stays_whole() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root to mount file systems"]
 async fn a_disk_that_other_files_fill_names_the_setting_and_apaches_ratio_helps() {
-    let (cluster, mount) = on_disk_of(140).await;
+    let (cluster, mount) = on_disk_of(280).await;
     let orders = Traffic::new(&cluster, "orders", 64).await;
     orders.send(10).await;
 
-    // That leaves the disk 93 % full.
-    mount.fill();
-    mount.resize(150 * MIB);
+    let fill_to_93_percent = || {
+        mount.resize(280 * MIB);
+        mount.fill();
+        mount.resize(300 * MIB);
+    };
+    fill_to_93_percent();
     let refusal = eventually("sends are refused", CATCH_UP, async || {
         orders.refusal().await.ok_or_else(|| "it is stored".to_owned())
     })
@@ -70,9 +73,13 @@ async fn a_disk_that_other_files_fill_names_the_setting_and_apaches_ratio_helps(
     node.set_arguments([with_file, group, arguments::bootstrap(cluster.peers())].concat());
     node.start();
 
+    // The restart has freed a spare segment.
+    cluster.leader().await;
+    mount.empty();
+    fill_to_93_percent();
     eventually("the disk is measured", CATCH_UP, async || {
         match node.metric("raftmq_disk_used_percent").await {
-            Ok(percent) if percent >= 90.0 => Ok(()),
+            Ok(percent) if (90.0..99.0).contains(&percent) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     })

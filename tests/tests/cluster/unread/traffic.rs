@@ -55,7 +55,8 @@ impl<'a> Traffic<'a> {
     }
 
     pub(super) async fn send(&self, count: usize) {
-        assert_eq!(self.producer.send(count, 4).await, count, "{} is refused", self.topic);
+        let sent = tokio::time::timeout(CATCH_UP, self.producer.send(count, 4)).await;
+        assert_eq!(sent, Ok(count), "{} is refused", self.topic);
     }
 
     /// Sends half messages that nobody decides.
