@@ -288,14 +288,17 @@ impl Disk {
         let mut text = format!(
             "the disk of {whose} is {state}: {} % is used and {} is free, and {key} is {percent}",
             space.used_percent(),
-            display_size(space.free),
+            rounded_size(space.free),
         );
 
+        if self.eviction.lock().high == 100 {
+            text += "; log.disk_high is 100, so no message is deleted before its retention time";
+        }
         if log_bytes < space.used() / 2 {
             text += &format!(
                 "; the log takes only {} of it, so remove other files, or raise {key} or lower \
                  log.disk_reserve on every replica",
-                display_size(log_bytes),
+                rounded_size(log_bytes),
             );
         }
         text
@@ -336,6 +339,12 @@ impl Disk {
             tokio::time::sleep(INTERVAL).await;
         }
     }
+}
+
+/// A measured size, for a person.
+pub(crate) fn rounded_size(bytes: u64) -> String {
+    let unit = [30, 20, 10].into_iter().find(|shift| bytes >> shift >= 10).unwrap_or(0);
+    display_size(bytes >> unit << unit)
 }
 
 /// `None` if the path does not exist yet.
@@ -394,6 +403,10 @@ mod tests {
         let disk = seen(250 * GIB, 10 * GIB);
         let text = disk.describe_shortage(GIB);
         assert!(text.contains("96 % is used") && text.contains("raise log.disk_full"), "{text}");
+        assert_eq!(
+            [9000, 83_990_704, 13 * GIB + 5].map(rounded_size),
+            ["9000 B", "80 MiB", "13 GiB"]
+        );
         assert!(!disk.describe_shortage(230 * GIB).contains("other files"));
     }
 

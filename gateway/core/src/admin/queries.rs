@@ -97,8 +97,8 @@ impl AdminFanout {
         let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
         let responses = self.call_each::<calls::ListTimers>(caller, owners, request).await;
         let responses = Responses::of(responses, |response| response.error.take());
-        // A partial list would look complete.
-        if let Some(error) = responses.error() {
+        // A partial list would look complete. A broker group that lacks the topic has no timers.
+        if let Some(error) = responses.error_unless_known() {
             return Err(error);
         }
         let mut stretches: Vec<_> =

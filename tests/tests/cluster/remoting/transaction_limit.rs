@@ -77,7 +77,7 @@ async fn a_topic_full_of_parked_transactions_refuses_only_its_own_half_messages(
     let access_point = cluster.nameservers[0].address.to_string();
     let list = mqadmin::json(&cluster, &access_point, "txList -t orders --parked").await;
     let id = list["transactions"][0]["transaction_id"].as_str().expect("an id");
-    mqadmin::json(&cluster, &access_point, &format!("txResolve -i {id} --rollback")).await;
+    mqadmin::json(&cluster, &access_point, &format!("txResolve -i {id} --rollback --yes")).await;
     classic.ok(classic_half(TOPIC)).await;
     assert_eq!(classic.call(classic_half(TOPIC)).await.code, SYSTEM_BUSY);
 

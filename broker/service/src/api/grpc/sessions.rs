@@ -248,7 +248,7 @@ fn handle_event(broker: &Arc<Broker>, session: &mut Session, up: Up) {
             let group =
                 broker.clients.registry().get(&client.client_id).map(|known| known.group.clone());
             if let Some(group) = group.flatten() {
-                broker.clients.activity.note_member(group);
+                broker.clients.activity.note_member(&group);
             }
             // A new producer may be able to take transaction checks.
             broker.view().check_alarm().ring();

@@ -46,8 +46,8 @@ pub(super) fn eviction_warning(data_dir: &DataDir, Config { log, .. }: &Config) 
     let space =
         space_at(&data_dir.log()).filter(|space| Disk::new(settings).excess_of(*space) > 0)?;
     Some(format!(
-        "the disk is {} % full, so the oldest messages are evicted at the start; enlarge it, or \
-         set log.disk_high=100",
+        "the disk is {} % full, so consumed messages are evicted at the start, and sends may be \
+         refused; enlarge it, or set log.disk_high=100",
         space.used_percent()
     ))
 }

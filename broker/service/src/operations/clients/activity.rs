@@ -26,8 +26,16 @@ struct Tables {
     /// The last client that got each lock, unless it has released it.
     last_lockers: HashMap<(ConsumerGroup, Queue), ClientId>,
     max_attempts: HashMap<ConsumerGroup, u32>,
-    /// The consumer groups that have announced a member since this was last taken.
+    /// The consumer groups that have announced a member, or pulled, since this was last taken.
     announced: HashSet<ConsumerGroup>,
+}
+
+impl Tables {
+    fn note_member(&mut self, group: &ConsumerGroup) {
+        if !self.announced.contains(group) && self.announced.len() < MAX_ENTRIES {
+            self.announced.insert(group.clone());
+        }
+    }
 }
 
 /// The clients that have pulled each topic. One that has stopped may return with its offsets.
@@ -62,6 +70,7 @@ impl ConsumerActivity {
 
     pub(crate) fn note_pull(&self, group: &ConsumerGroup, queue: &Queue, client: Option<ClientId>) {
         let tables = &mut *self.lock();
+        tables.note_member(group);
         if tables.puller_count >= MAX_ENTRIES {
             tables.last_pullers.clear();
             tables.puller_count = 0;
@@ -133,11 +142,8 @@ impl ConsumerActivity {
     }
 
     /// Notes a member, which may be gone before anyone looks at the connected ones.
-    pub(crate) fn note_member(&self, group: ConsumerGroup) {
-        let announced = &mut self.lock().announced;
-        if announced.len() < MAX_ENTRIES {
-            announced.insert(group);
-        }
+    pub(crate) fn note_member(&self, group: &ConsumerGroup) {
+        self.lock().note_member(group);
     }
 
     pub(crate) fn take_announced(&self) -> HashSet<ConsumerGroup> {

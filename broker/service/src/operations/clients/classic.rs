@@ -31,7 +31,7 @@ impl ClientOps {
         for client in &announce.clients {
             for member in &client.consumers {
                 if let Ok(group) = member.group.parse() {
-                    self.activity.note_member(group);
+                    self.activity.note_member(&group);
                 }
                 for to in &member.subscriptions {
                     if let (Ok(id), Ok(group), Ok(topic)) =

@@ -13,6 +13,7 @@ use super::holds::Hold;
 use super::limits::TopicLimits;
 use super::queues::{Heads, Survey};
 use crate::replica::Error;
+use crate::replica::disk::rounded_size;
 
 impl TopicLimits {
     /// Retries and dead letters are never refused for their backlog, since consumers send them to
@@ -50,7 +51,8 @@ impl RetentionOps {
             [] => format!(
                 "no consumer group has an offset in topic {topic}, so its {} messages count as \
                  unread; consume them, or give them up with `mqadmin purgeMessages -t {topic} -e \
-                 now`, or for good with `mqadmin updateTopic -t {topic} --expireUnread true`",
+                 now`, or for good with `mqadmin updateTopic -t {topic} --expireUnread true`, which \
+                 takes log.retention_grace",
                 survey.unread
             ),
             [largest] => describe_hold(largest),
@@ -74,7 +76,7 @@ pub(super) fn log_limit(bytes: u64) -> String {
 
 fn describe_hold(hold: &Hold) -> String {
     let Hold { topic, group, messages, .. } = hold;
-    let size = display_size(hold.bytes);
+    let size = rounded_size(hold.bytes);
     if hold.is_dead_letters {
         return format!(
             "consumer group {group} has {messages} dead letters ({size}); send them again with \
@@ -88,6 +90,6 @@ fn describe_hold(hold: &Hold) -> String {
     format!(
         "consumer group {group} has not consumed {messages} messages ({size}) of topic {topic}; let \
          it consume them, or give them up with `mqadmin {command} -g {group} -t {topic}`, or for good \
-         with `mqadmin updateSubGroup -g {group} --expireUnread true`"
+         with `mqadmin updateSubGroup -g {group} --expireUnread true`, which takes log.retention_grace"
     )
 }
