@@ -10,7 +10,7 @@ use proto::v2;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tests::classic::Connection;
-use tests::cluster::CATCH_UP;
+use tests::cluster::{CATCH_UP, ClusterBuilder};
 use tests::scratch::Scratch;
 use tests::{Cluster, eventually};
 
@@ -27,11 +27,11 @@ struct Aging {
 }
 
 impl Aging {
-    async fn start(brokers: u64) -> Self {
+    async fn start(plan: ClusterBuilder) -> Self {
         let clock = Scratch::new();
         let file = clock.path().join("shift");
         fs::write(&file, "0").unwrap();
-        let plan = Cluster::of(brokers).set("fault.time_shift", file.to_str().unwrap());
+        let plan = plan.set("fault.time_shift", file.to_str().unwrap());
         let cluster = plan.start().await;
         cluster.topic(TOPIC, 1).await;
         Self { cluster, clock }
@@ -75,7 +75,8 @@ async fn send_one(connection: &mut Connection, topic: &str) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_topics_of_a_deleted_consumer_group_go_once_they_are_empty() {
-    let aging = Aging::start(3).await;
+    // The dead letters would otherwise stay until they are discarded.
+    let aging = Aging::start(Cluster::of(3).set("log.expire_unread", "true")).await;
     let mut connection = open_served(aging.cluster.nameservers[0].address).await;
     let ticket = send_one(&mut connection, TOPIC).await;
     for (group, delay_level) in [("dead", -1), ("kept", -1), ("read", -1), ("retried", 1)] {
@@ -113,7 +114,7 @@ async fn the_topics_of_a_deleted_consumer_group_go_once_they_are_empty() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quiet_replica_flushes_its_state() {
-    let aging = Aging::start(3).await;
+    let aging = Aging::start(Cluster::of(3)).await;
     let tables = |node: &tests::node::Node| {
         let files = fs::read_dir(node.directory().join("state")).unwrap();
         let paths = files.map(|file| file.unwrap().path());

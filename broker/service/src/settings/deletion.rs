@@ -103,7 +103,11 @@ pub(crate) fn checksum(text: &str) -> u64 {
 impl DeletionLimit {
     /// The value for a replica or a record of 0.1.5, if that release lacks the limit. It deletes nothing.
     pub(crate) fn if_unknown(self) -> Option<u64> {
-        matches!(self, Self::ExpireUnread | Self::IdlePattern | Self::IdleTime).then_some(0)
+        match self {
+            Self::ExpireUnread | Self::IdlePattern => Some(0),
+            Self::IdleTime => Some(millis(Config::default().limits.idle_group_time)),
+            _ => None,
+        }
     }
 
     /// Whether the number stands for the whole setting, so that it can be shown in its place.

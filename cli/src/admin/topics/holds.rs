@@ -116,7 +116,7 @@ fn remedy(hold: &RetentionHold) -> String {
     } else {
         format!(
             "let it consume them, or give them up with `mqadmin {give_up}`, or for good with \
-             `mqadmin updateSubGroup -g {group} --expireUnread true` or `mqadmin deleteSubGroup -g {group}`"
+             `mqadmin updateSubGroup -g {group} --expireUnread true`"
         )
     }
 }

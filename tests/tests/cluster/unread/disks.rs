@@ -25,6 +25,29 @@ async fn on_disk_of(mib: u64) -> (Cluster, Mount) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root to mount file systems"]
+async fn a_full_disk_blames_the_largest_backlog_and_not_a_bystander() {
+    let (cluster, mount) = on_disk_of(140).await;
+    let orders = Traffic::new(&cluster, "orders", LARGE).await;
+    let audit = Traffic::new(&cluster, "audit", 64).await;
+    orders.register("billing").await;
+    audit.register("live").await;
+    orders.send(20 * LARGE_PER_MIB).await;
+    audit.send(4).await;
+
+    // That leaves the disk 93 % full.
+    mount.fill();
+    mount.resize(150 * MIB);
+    until_refusal_is(&cluster, "orders", true).await;
+
+    let refusal = audit.refusal().await.expect("a refusal");
+    assert_names(&refusal, &["log.disk_full", "topic orders", "consumer group billing"]);
+    assert!(!refusal.contains("consumer group live"), "{refusal}");
+    cluster.finish().await;
+    drop(mount);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn a_backlog_that_fills_the_disk_is_refused_and_stays_whole() {
     const DISK_MIB: u64 = 120;
     let (cluster, mount) = on_disk_of(DISK_MIB).await;

@@ -5,41 +5,8 @@ use std::time::Instant;
 use gateway_core::Caller;
 use proto::admin::admin_server::Admin;
 use proto::admin::error::Fate as WireFate;
-use proto::admin::{
-    AddSubscriptionsRequest, AddSubscriptionsResponse, AdoptTierObjectsRequest,
-    AdoptTierObjectsResponse, AlterSpecRequest, AlterSpecResponse, BrokerStatsRequest,
-    BrokerStatsResponse, BrowseMessagesRequest, BrowseMessagesResponse, ChangeMembershipRequest,
-    ChangeMembershipResponse, ChangeRequest, ChangeResponse, ClusterStatusRequest,
-    ClusterStatusResponse, DescribeClientsRequest, DescribeClientsResponse,
-    DescribeReplicasRequest, DescribeReplicasResponse, DescribeTopicRequest, DescribeTopicResponse,
-    DigestRequest, DigestResponse, DrainRequest, DrainResponse, Error as WireError,
-    ForgetTopicRequest, ForgetTopicResponse, GetConfigRequest, GetConfigResponse,
-    GetTrafficRequest, GetTrafficResponse, GroupProgressRequest, GroupProgressResponse,
-    ImportMessagesRequest, ImportMessagesResponse, ListAttributesRequest, ListAttributesResponse,
-    ListConnectionsRequest, ListConnectionsResponse, ListGroupOptionsRequest,
-    ListGroupOptionsResponse, ListGroupsRequest, ListGroupsResponse, ListHandoversRequest,
-    ListHandoversResponse, ListInFlightRequest, ListInFlightResponse, ListLiteTopicsRequest,
-    ListLiteTopicsResponse, ListPendingRequest, ListPendingResponse, ListQueueConfigsRequest,
-    ListQueueConfigsResponse, ListQuotasRequest, ListQuotasResponse, ListSpecsRequest,
-    ListSpecsResponse, ListStatsRequest, ListStatsResponse, ListSubscriptionsRequest,
-    ListSubscriptionsResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest,
-    ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, MakeSnapshotRequest,
-    MakeSnapshotResponse, PreviewDeletionRequest, PreviewDeletionResponse, PreviewRetentionRequest,
-    PreviewRetentionResponse, PurgeMessagesRequest, PurgeMessagesResponse, PutAttributesRequest,
-    PutAttributesResponse, PutGroupOptionsRequest, PutGroupOptionsResponse, PutGroupRequest,
-    PutGroupResponse, PutTopicRequest, PutTopicResponse, QueryMessagesRequest,
-    QueryMessagesResponse, QueryTracesRequest, QueryTracesResponse, RaftStatusRequest,
-    RaftStatusResponse, ReadPendingRequest, ReadPendingResponse, RedriveDeadLettersRequest,
-    RedriveDeadLettersResponse, ReleaseHandoverRequest, ReleaseHandoverResponse,
-    ReleaseRolloutRequest, ReleaseRolloutResponse, ResendDeadLettersRequest,
-    ResendDeadLettersResponse, ResendMessageRequest, ResendMessageResponse, ResetOffsetsRequest,
-    ResetOffsetsResponse, ResolveTransactionRequest, ResolveTransactionResponse,
-    ScanMessagesRequest, ScanMessagesResponse, SearchTierRequest, SearchTierResponse,
-    SkipRetriesRequest, SkipRetriesResponse, SkipTierObjectRequest, SkipTierObjectResponse,
-    TierStatusRequest, TierStatusResponse, TrackMessageRequest, TrackMessageResponse,
-    TrackRetriesRequest, TrackRetriesResponse, TransferLeaderRequest, TransferLeaderResponse,
-    UpdateTopicRequest, UpdateTopicResponse, VerifyTierRequest, VerifyTierResponse,
-};
+// This service implements every RPC, and so names all of their messages.
+use proto::admin::{Error as WireError, *};
 use proto::{ConsumerGroup, Topic};
 use raft::NodeId;
 use tonic::{Request, Response, Status};

@@ -40,8 +40,8 @@ impl RetentionOps {
         let topic = &limits.topic;
         if survey.pending > survey.unread {
             return Ok(format!(
-                "topic {topic} holds {} delayed and half messages; `mqadmin timerList -t {topic}` \
-                 and `mqadmin txList -t {topic}` list them",
+                "topic {topic} holds {} delayed and half messages, which `mqadmin timerList -t \
+                 {topic}` and `mqadmin txList -t {topic}` list; recall or decide them, or add space",
                 survey.pending
             ));
         }

@@ -366,6 +366,10 @@ impl Task {
 
         // Other topics' evictions go on beside a refusal, which therefore lasts to the shortage's end.
         self.is_exhausted |= matches!(step, Some(Step::Refuse(_)));
+        if !self.is_exhausted && !is_full {
+            return Ok(step);
+        }
+
         let limit = match shortage {
             Some(Shortage { cause: EvictionCause::Size, .. }) if !is_full => {
                 refusal::log_limit(round.rules.settings.bytes)
@@ -375,24 +379,31 @@ impl Task {
         let room =
             shortage.filter(|_| self.is_exhausted).map_or(u64::MAX, |shortage| shortage.room);
 
-        // A backlog within the newest segments is not worth naming, since they always stay.
+        // Giving up a backlog of less than a segment frees nothing, so the largest is named instead.
+        let mut cause: Arc<str> = limit.as_str().into();
         for (rank, (limits, survey, backlog)) in surveys.iter().enumerate() {
-            let is_refused = *backlog > room && limits.may_be_refused();
-            let is_cause = is_full && rank == 0 && *backlog >= log.segment_size;
-            if !is_refused && !is_cause {
+            let is_large = *backlog >= log.segment_size;
+            let is_largest = rank == 0 && (is_large || !is_full);
+            let exceeds_room = *backlog > room && (is_large || !is_full);
+            let is_refused = limits.may_be_refused() && (exceeds_room || is_full && is_largest);
+            if !is_refused && !is_largest {
                 continue;
             }
 
-            let heads = self.heads.entry(limits.topic.clone()).or_default();
-            let backlog = ops.describe_backlog(limits, survey, heads).await?;
-            let reason: Arc<str> = format!("{limit}; {backlog}").into();
-            if is_cause && ops.may_name_others() {
-                reasons.full_disk = Some(Arc::clone(&reason));
+            let mut reason = Arc::clone(&cause);
+            if is_large || is_largest {
+                let heads = self.heads.entry(limits.topic.clone()).or_default();
+                let backlog = ops.describe_backlog(limits, survey, heads).await?;
+                reason = format!("{limit}; {backlog}").into();
             }
-            if limits.may_be_refused() {
+            if is_largest && ops.may_name_others() {
+                cause = Arc::clone(&reason);
+            }
+            if is_refused {
                 reasons.by_topic.entry(limits.topic.clone()).or_insert(reason);
             }
         }
+        reasons.full_disk = is_full.then_some(cause);
 
         Ok(step)
     }
