@@ -171,8 +171,6 @@ fn message_changes(broker: &Broker, name: &str, plain: &str) -> Vec<Call> {
         SkipRetriesRequest { topic: name, group: name },
         PurgeMessagesRequest { topic: plain, before_ms: wall_now().0, dry_run: true },
         PurgeMessagesRequest { topic: plain, before_ms: wall_now().0 },
-        ForgetTopicRequest { topic: plain, group: plain, dry_run: true },
-        ForgetTopicRequest { topic: plain, group: plain },
     ]
 }
 
@@ -206,6 +204,8 @@ fn setting_changes(name: &str) -> Vec<Call> {
             broker_name: BROKER,
             subscriptions: [message!(Subscription { topic: new_name, group: name })]
         },
+        ForgetTopicRequest { topic: new_name, group: name, dry_run: true },
+        ForgetTopicRequest { topic: new_name, group: name },
         ChangeRequest { change: Change::PutQuota(quota) },
         ChangeRequest { change: Change::PutQuota(group_quota) },
         ChangeRequest { change: Change::PutRetention(retention) },

@@ -114,6 +114,8 @@ async fn a_revocation_ends_long_polls_and_streams_at_every_node() {
     let secured = Secured::start(Cluster::of(3), &[]).await;
     let cluster = &secured.cluster;
     secured.admin("updateTopic -t orders -w 1").await;
+    // The first poll would create it, and the streams would then get its settings before their end.
+    secured.admin("updateSubGroup -g billing").await;
     for revocation in [
         "deleteAcl -s User:app -r Topic:orders",
         "createAcl -s User:app -r Group:* -a Sub -d Deny",
