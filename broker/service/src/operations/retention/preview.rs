@@ -40,10 +40,9 @@ pub(super) struct Cutoffs {
 }
 
 impl RetentionOps {
-    /// A topic's protection as it will be once no grace period delays a setting.
-    pub(super) fn configured_protection(&self, topic: &Topic) -> Protection {
-        let settings = self.replica.retention_with(&self.view.live_settings());
-        self.view.read(|state| Protection::configured(state, topic, settings.expires_unread))
+    /// `log.expire_unread` as it will be once no grace period delays it. It reads all settings.
+    pub(super) fn will_expire_all_unread(&self) -> bool {
+        self.replica.retention_with(&self.view.live_settings()).expires_unread
     }
 
     pub(crate) async fn preview_retention(
@@ -129,9 +128,10 @@ fn count(
     let view = &ops.view;
     let mut response =
         PreviewRetentionResponse { grace_ms: millis(ops.retention_grace()), ..Default::default() };
+    let expires_all = ops.will_expire_all_unread();
     for (topic, cutoffs) in topics {
         let queues = view.read(|state| queues_of(state, &topic));
-        let protection = ops.configured_protection(&topic);
+        let protection = view.read(|state| Protection::configured(state, &topic, expires_all));
         let by_size = view.read(|state| SizeCut::of(state, &topic, cutoffs.bytes, &protection))?;
         response.is_estimate |= matches!(by_size, SizeCut::Share { .. });
 

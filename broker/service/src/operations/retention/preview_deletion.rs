@@ -18,6 +18,7 @@ use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Topic};
 use super::RetentionOps;
 use super::expire::QUEUES_AT_A_TIME;
 use super::preview::{Cutoffs, PREVIEWS, SizeCut, deleted_below, queues_of};
+use super::protection::Protection;
 use super::rules::{Rules, retention_time};
 use crate::machine::dead_letters::commands::DEAD_LETTER_QUEUE;
 use crate::machine::{State, dead_letter_topic};
@@ -126,7 +127,8 @@ impl Counter<'_> {
     ) -> Result<(), store::Error> {
         let view = &self.ops.view;
         let cutoffs = lowered_cutoffs(self.ops, topic, limits);
-        let protection = self.ops.configured_protection(topic);
+        let expires_all = self.ops.will_expire_all_unread();
+        let protection = view.read(|state| Protection::configured(state, topic, expires_all));
         let by_size = view.read(|state| SizeCut::of(state, topic, cutoffs.bytes, &protection))?;
 
         // A file asks for the default time by omission, which is no decision to give up a message.
