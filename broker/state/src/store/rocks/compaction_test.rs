@@ -20,7 +20,7 @@ const FIRST_FLUSHES: u64 = 8;
 /// Twice the files at which RocksDB starts a further compaction thread for the `queue` family.
 const FEW_FILES: usize = 32;
 /// The bound of every wait. Only a failing test reaches it.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Holds up compactions, as their filter.
 #[derive(Default)]
@@ -84,7 +84,7 @@ impl Fixture {
                 drop(running);
             });
 
-            let waited = ended.recv_timeout(PATIENCE);
+            let waited = ended.recv_timeout(TIMEOUT);
             let files = self.files(Family::Queue);
             self.gate.open();
             let has_ended = waited == Err(mpsc::RecvTimeoutError::Disconnected);
@@ -119,7 +119,7 @@ impl Fixture {
 
 #[expect(clippy::disallowed_methods, reason = "RocksDB tells nobody about its progress")]
 fn until(what: &str, is_met: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !is_met() {
         assert!(Instant::now() < deadline, "waited in vain until {what}");
         thread::sleep(Duration::from_millis(1));
