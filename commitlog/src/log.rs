@@ -224,7 +224,7 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Prevents the removal of all current segments until the pin is dropped.
+    /// Prevents the removal of any segment until the pin releases it, or is dropped.
     #[must_use]
     pub fn pin(&self) -> Pin {
         Pin::new(self.shared.clone())

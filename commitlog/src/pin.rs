@@ -2,40 +2,38 @@
 
 use std::sync::Arc;
 
-use crate::position::LogOffset;
 use crate::shared::Shared;
+use crate::spans::Spans;
 
-/// While this exists, segments from [`Pin::from`] on are neither removed nor recycled.
+/// While this exists, only the segments that it has released are removed or recycled.
 #[derive(Debug)]
 pub struct Pin {
     shared: Arc<Shared>,
     id: u64,
-    from: LogOffset,
 }
 
 impl Pin {
-    /// Pins all current segments.
+    /// Pins all segments, also those that are created later.
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        let (id, from) = {
-            let mut inner = shared.inner();
-            let from = inner.segments.values().next().map_or(inner.tail.end, |first| first.base());
-            inner.pins.last_id += 1;
-            let id = inner.pins.last_id;
-            inner.pins.from.insert(id, from);
-            (id, from)
+        let id = {
+            let pins = &mut shared.inner().pins;
+            pins.last_id += 1;
+            pins.released.insert(pins.last_id, Spans::default());
+            pins.last_id
         };
-        Self { shared, id, from }
+        Self { shared, id }
     }
 
-    /// The log's start offset when it was pinned.
-    #[must_use]
-    pub fn from(&self) -> LogOffset {
-        self.from
+    /// Lets the segments within `spans` go once they are dead.
+    pub fn release(&self, spans: &Spans) {
+        let mut inner = self.shared.inner();
+        let released = inner.pins.released.get_mut(&self.id).expect("the pin exists");
+        *released = released.iter().chain(spans.iter()).collect();
     }
 }
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        self.shared.inner().pins.from.remove(&self.id);
+        self.shared.inner().pins.released.remove(&self.id);
     }
 }

@@ -67,17 +67,21 @@ impl CommitLog {
 impl Inner {
     /// The unpinned segments within `dead` from the base `from` on, each with the next segment. The
     /// last segment always stays, because the next entry is placed after its end.
+    ///
+    /// A pin must not cause the log's first gap, since older releases cannot read such a log.
     fn unpinned_within<'a>(
         &'a self,
         dead: &'a Spans,
         from: LogOffset,
     ) -> impl Iterator<Item = (&'a Arc<Segment>, &'a Arc<Segment>)> {
-        let end = self.pins.bound(dead.iter().next_back().map_or(from, |last| last.end));
+        let end = dead.iter().next_back().map_or(from, |last| last.end);
         let segments = self.segments.range(from.0..).map(|(_, segment)| segment);
         let pairs = segments.clone().zip(segments.skip(1));
         pairs
             .take_while(move |(segment, _)| segment.limit() <= end)
             .filter(|(segment, _)| dead.covers(&segment.offsets()))
+            .take_while(|(segment, _)| !self.gaps.is_empty() || !self.pins.hold(&segment.offsets()))
+            .filter(|(segment, _)| !self.pins.hold(&segment.offsets()))
     }
 
     /// The removal of the oldest segment within `dead` from the base `from` on, unless Raft or a
@@ -139,7 +143,7 @@ impl Writer {
     fn detach(&self, removal: &Removal) -> Option<bool> {
         let mut inner = self.shared.inner();
         let limit = removal.base + self.shared.config.segment_size;
-        if inner.pins.bound(limit) < limit {
+        if inner.pins.hold(&(removal.base..limit)) {
             return None;
         }
 

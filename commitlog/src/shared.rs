@@ -2,6 +2,7 @@
 //! across a write or a sync.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use crate::job::Job;
 use crate::open_segments::OpenSegments;
 use crate::position::{LogId, LogIndex, LogOffset};
 use crate::segment::Segment;
+use crate::spans::Spans;
 use crate::spares::Spares;
 use crate::tail::Tail;
 
@@ -53,13 +55,13 @@ pub struct State {
 #[derive(Debug, Default)]
 pub(crate) struct Pins {
     pub(crate) last_id: u64,
-    pub(crate) from: BTreeMap<u64, LogOffset>,
+    /// For each pin, the offsets that it no longer holds.
+    pub(crate) released: BTreeMap<u64, Spans>,
 }
 
 impl Pins {
-    /// `below`, or the lowest pin if that is lower.
-    pub(crate) fn bound(&self, below: LogOffset) -> LogOffset {
-        self.from.values().copied().min().map_or(below, |pinned| pinned.min(below))
+    pub(crate) fn hold(&self, segment: &Range<LogOffset>) -> bool {
+        self.released.values().any(|released| !released.covers(segment))
     }
 }
 
@@ -88,7 +90,6 @@ pub(crate) struct Inner {
     pub(crate) truncating: bool,
     /// A replacement is renaming files; readers wait.
     pub(crate) replacing: bool,
-    /// Segments from these offsets on are never removed.
     pub(crate) pins: Pins,
     /// Incremented on truncation, and when a segment is removed or repaired. Concurrent reads are
     /// then retried.

@@ -236,6 +236,28 @@ fn a_segment_stays_while_it_is_pinned_or_not_purged() {
 }
 
 #[test]
+fn a_pin_lets_go_of_what_it_has_released_but_causes_no_first_gap() {
+    let disk = SimDisk::new();
+    let mut node = filled(&disk);
+    let remove = |node: &mut Node, dead: &[u64]| {
+        release(node, dead).unwrap();
+        check(node, &disk, "removed")
+    };
+    let pin = node.log.pin();
+    pin.release(&spans(&[0, 2, 4, 7]));
+    assert_eq!(remove(&mut node, &[0, 1, 2]), [0]);
+
+    // A live segment is the reason for this gap.
+    assert_eq!(remove(&mut node, &[4]), [0, 4]);
+    assert_eq!(remove(&mut node, &[6, 7, 8]), [0, 4, 7]);
+
+    let second = node.log.pin();
+    pin.release(&spans(&[6, 8]));
+    second.release(&spans(&[8]));
+    assert_eq!(remove(&mut node, &[6, 8]), [0, 4, 7, 8]);
+}
+
+#[test]
 fn the_segment_before_a_gap_is_repaired() {
     let source = with_gaps(&SimDisk::new());
     let disk = SimDisk::new();

@@ -60,7 +60,7 @@ pub struct BackupContents {
     pub segments: Vec<Extent>,
 }
 
-/// An open backup. Its files are pinned until it is dropped.
+/// An open backup. Its files are pinned until they are released, or it is dropped.
 pub struct Backup {
     contents: BackupContents,
     files: Arc<PinnedFiles>,
@@ -122,6 +122,16 @@ impl Backup {
         let send_at = self.limiter.lock().await.reserve(data.len() as u64, Tick::now());
         sleep_until(send_at).await;
         Ok(data)
+    }
+
+    /// Lets the log remove the segments that are not among the `wanted` files.
+    pub fn release_all_but(&self, wanted: impl IntoIterator<Item = u32>) {
+        self.files.release_all_but(wanted);
+    }
+
+    /// Lets the log remove a segment that has been read.
+    pub fn release(&self, file: u32) {
+        self.files.release([file]);
     }
 
     /// The CRC-32 of an entire file. For a segment, every frame and body is verified too.

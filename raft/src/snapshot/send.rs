@@ -2,6 +2,8 @@
 //!
 //! Data that the receiver already has is skipped: it requests each file from an offset.
 
+use std::collections::HashSet;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +80,7 @@ pub(crate) struct PinnedFiles {
     stored: Arc<StoredSnapshot>,
     log: Arc<CommitLog>,
     segments: Vec<Extent>,
-    _pin: Pin,
+    pin: Pin,
 }
 
 /// A state file or a segment.
@@ -194,6 +196,10 @@ impl Source {
                 left.ok_or(SendError::Malformed("an offset beyond the file"))?,
             ));
         }
+        pinned.release_all_but(plan.iter().map(|(file, ..)| *file));
+        let before_gap = pinned.files_before_last_gap();
+        plan.sort_by_key(|(file, ..)| before_gap.contains(&(*file as usize)));
+
         let total: u64 = plan.iter().map(|(_, _, left)| left).sum();
         self.stats.snapshot_spared(pinned.total() - total);
         let mut progress = Progress::start(&self.stats, self.peer, pinned.total(), total);
@@ -215,6 +221,7 @@ impl Source {
                 }
                 at += len;
             }
+            pinned.release([file]);
         }
         // A closed stream is handled as above.
         to.put(request_of(Step::Install(rpc::SnapshotInstall {}))).await;
@@ -280,7 +287,7 @@ impl PinnedFiles {
             // Pin first, so that the listed segments still exist when they are read.
             let pin = log.pin();
             let segments = log.reader().extents(upto)?;
-            Ok(PinnedFiles { stored, log, segments, _pin: pin })
+            Ok(PinnedFiles { stored, log, segments, pin })
         })
         .await
     }
@@ -300,6 +307,31 @@ impl PinnedFiles {
     /// Blocks for as long as it takes to read the segment twice.
     pub(crate) fn checksum(&self, extent: Extent) -> Result<u32, commitlog::Error> {
         self.log.reader().checksum(extent)
+    }
+
+    /// Lets the segments among `files` go. The newest stays, since the receiver continues from it.
+    pub(crate) fn release(&self, files: impl IntoIterator<Item = u32>) {
+        let older = &self.segments[..self.segments.len().saturating_sub(1)];
+        let state_files = self.stored.manifest.files.len();
+        let extent_of = |file: u32| older.get((file as usize).checked_sub(state_files)?);
+
+        let extents = files.into_iter().filter_map(extent_of);
+        self.pin.release(&extents.map(|extent| extent.base..extent.base + extent.len).collect());
+    }
+
+    /// Lets the segments go that the receiver has not asked for.
+    pub(crate) fn release_all_but(&self, wanted: impl IntoIterator<Item = u32>) {
+        let wanted: HashSet<u32> = wanted.into_iter().collect();
+        let files = (0..).take(self.stored.manifest.files.len() + self.segments.len());
+        self.release(files.filter(|file| !wanted.contains(file)));
+    }
+
+    /// These segments hold a backlog. They are sent last, because the later ones die first.
+    fn files_before_last_gap(&self) -> Range<usize> {
+        let is_gap = |[older, newer]: &[Extent; 2]| older.base + older.len < newer.base;
+        let count = self.segments.array_windows().rposition(is_gap).map_or(0, |older| older + 1);
+        let first = self.stored.manifest.files.len();
+        first..first + count
     }
 
     fn item(&self, file: u32) -> Option<Item> {

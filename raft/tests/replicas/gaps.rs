@@ -183,3 +183,56 @@ fn a_backup_lists_the_segments_that_stay_and_pins_them() {
     drop(backup);
     agree(&cluster);
 }
+
+#[test]
+fn a_backup_keeps_only_the_segments_that_it_has_yet_to_read() {
+    let cluster = group_with(|_| {});
+    write(&cluster, KEEP, 40);
+    write(&cluster, "traffic", 160);
+    cluster.converged();
+    let node = &cluster.nodes[&cluster.follower()];
+    let backup = backup(node).unwrap();
+
+    // The last older segments are still to be read.
+    let contents = backup.contents();
+    let [.., read, unread, newest] = contents.segments[..] else { panic!("{contents:?}") };
+    let files = u32::try_from(contents.state.len() + contents.segments.len()).unwrap();
+    backup.release_all_but([files - 3, files - 2]);
+    write(&cluster, "traffic", 80);
+    cluster.propose(RELEASE);
+
+    let ends_at = |base| removed(node).iter().next_back().is_some_and(|gap| gap.end == base);
+    eventually("the other segments are gone", || ends_at(read.base).then_some(()));
+    backup.release(files - 3);
+    eventually("the segment that was read is gone", || ends_at(unread.base).then_some(()));
+    backup.release(files - 2);
+    backup.release(files - 1);
+    eventually("only the newest is held", || ends_at(newest.base).then_some(()));
+}
+
+#[test]
+fn a_leader_removes_the_segments_of_a_snapshot_once_they_are_sent() {
+    let mut cluster = group_with(|config| config.snapshot_rate = 640 << 10);
+    let away = cluster.follower();
+    cluster.node(away).shutdown();
+    write(&cluster, KEEP, 400);
+    make_gaps(&cluster);
+    let gaps = agree(&cluster);
+    write(&cluster, "traffic", 80);
+
+    let leader = &cluster.nodes[&cluster.leader()];
+    leader.runtime().block_on(leader.group().make_snapshot()).unwrap();
+
+    // The backlog before the gaps is sent last, and takes long.
+    cluster.node(away).start();
+    let leader = &cluster.nodes[&cluster.leader()];
+    let incoming = cluster.data_dir(away).join("snapshot/incoming/log");
+    let has_arrived = |base| incoming.join(commitlog::segment_name(base)).exists();
+    let after_gaps = gaps.iter().next_back().unwrap().end;
+    eventually("the transfer has begun", || has_arrived(after_gaps).then_some(()));
+
+    cluster.propose(RELEASE);
+    eventually("the leader has freed more", || (removed(leader) != gaps).then_some(()));
+    assert_eq!(cluster.nodes[&away].machine.state().installed, 0, "the transfer goes on");
+    agree(&cluster);
+}

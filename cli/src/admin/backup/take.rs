@@ -66,7 +66,9 @@ pub(super) async fn take(
     checked.with_context(|| format!("{address} offered an invalid backup"))?;
     let plan = directory.plan(&manifest)?;
     plan.complete(&mut manifest);
-    let wants = plan.wants.clone();
+    let mut wants = plan.wants.clone();
+    let before_gap = files_before_last_gap(&manifest);
+    wants.sort_by_key(|part| before_gap.contains(&(part.file as usize)));
     send(take_request::Step::Wants(Wants { parts: wants.clone() })).await?;
     bar.set_length(missing(&manifest, &wants));
     bar.set_message("");
@@ -96,6 +98,14 @@ pub(super) async fn take(
         bail!("{address} does not end the backup");
     };
     Ok(Downloaded { manifest, received, reused: plan.reused })
+}
+
+/// These segments hold a backlog. They are fetched last, so that the replica can free the others.
+fn files_before_last_gap(manifest: &Manifest) -> std::ops::Range<usize> {
+    let mut neighbours = manifest.segments.array_windows();
+    let last_gap = neighbours.rposition(|[older, newer]| older.base + older.len < newer.base);
+    let first = manifest.state.len();
+    first..first + last_gap.map_or(0, |older| older + 1)
 }
 
 fn missing(manifest: &Manifest, wants: &[proto::backup_rpc::Part]) -> u64 {

@@ -93,6 +93,7 @@ impl BackupService {
         let take_request::Step::Wants(wants) = next(requests).await? else {
             return Err(Status::invalid_argument("an offer must be followed by Wants"));
         };
+        backup.release_all_but(wants.parts.iter().map(|part| part.file));
         verify_state(backup.state_dir()).await?;
         let chunk = rate.map_or(*CHUNK.end(), |rate| {
             (rate / CHUNKS_PER_SECOND).clamp(*CHUNK.start(), *CHUNK.end())
@@ -180,6 +181,7 @@ async fn feed(
         send(responses, Step::Chunk(Chunk { file, at, crc, data })).await?;
         at = next;
     }
+    backup.release(part.file);
     send(responses, Step::End(End { file: part.file, crc })).await?;
     Ok(len - part.from)
 }
