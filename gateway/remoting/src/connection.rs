@@ -8,7 +8,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -41,6 +41,8 @@ const CONGESTED_BYTES: usize = 32 << 20;
 const ITEM_OVERHEAD: usize = 256;
 /// Maximum cursors per connection. At the limit, all are cleared.
 const CURSORS: usize = 32_768;
+/// How long after a consumer group's deletion a request counts as part of the same command.
+const DELETION_MEMORY: Duration = Duration::from_mins(1);
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
@@ -105,6 +107,8 @@ pub(super) struct Connection {
     cursors: Mutex<HashMap<CursorKey, Cursor>>,
     pending_resets: Mutex<PendingResets>,
     filter_epoch: watch::Sender<u32>,
+    /// When this connection deleted each consumer group, within the last [`DELETION_MEMORY`].
+    deleted_groups: Mutex<HashMap<ConsumerGroup, Instant>>,
 }
 
 /// A commit or unlock in progress.
@@ -163,7 +167,18 @@ impl Connection {
             cursors: Mutex::default(),
             pending_resets: Mutex::default(),
             filter_epoch: watch::Sender::new(0),
+            deleted_groups: Mutex::default(),
         })
+    }
+
+    pub(super) fn note_deleted(&self, group: &ConsumerGroup) {
+        let mut deleted = self.deleted_groups.lock();
+        deleted.retain(|_, at| at.elapsed() < DELETION_MEMORY);
+        deleted.insert(group.clone(), Instant::now());
+    }
+
+    pub(super) fn has_just_deleted(&self, group: &ConsumerGroup) -> bool {
+        self.deleted_groups.lock().get(group).is_some_and(|at| at.elapsed() < DELETION_MEMORY)
     }
 
     /// Queues a frame for the client. False if it will not be written.

@@ -147,6 +147,8 @@ async fn delete_one(
     group: &ConsumerGroup,
     with_offsets: bool,
 ) -> Result<(), Rejection> {
+    call.connection.note_deleted(group);
+
     let group = group.to_string();
     if with_offsets {
         admin!(call, admin.change, ChangeRequest { change: Some(Change::DeleteGroup(group)) });

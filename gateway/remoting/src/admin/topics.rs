@@ -238,7 +238,8 @@ async fn delete_here(call: &mut Call, topic: &Topic) -> Result<(), Rejection> {
 }
 
 /// Apache's tools delete a consumer group's dead-letter topic in passing, just after the consumer
-/// group. While the consumer group exists, the operator has named that topic.
+/// group, which a running consumer may have created again. Otherwise the operator has named that
+/// topic.
 async fn check_dead_letters(call: &mut Call, topic: &Topic) -> Result<(), Rejection> {
     let Some(group) = owning_group(topic.as_str()).filter(|_| topic.is_dead_letters()) else {
         return Ok(());
@@ -253,8 +254,9 @@ async fn check_dead_letters(call: &mut Call, topic: &Topic) -> Result<(), Reject
         return Ok(());
     }
 
+    let is_in_passing = group.parse().is_ok_and(|group| call.connection.has_just_deleted(&group));
     let list = ListSpecsRequest { group: group.to_owned(), ..Default::default() };
-    if admin!(call, admin.list_specs, list).groups.is_empty() {
+    if is_in_passing || admin!(call, admin.list_specs, list).groups.is_empty() {
         return Err(Rejection::invalid(format!(
             "{topic} stays, because it has {pending} dead letters of the deleted consumer group {group}. With RaftMQ's mqadmin, save them with exportMessages -g {group}, or give them up with discardDeadLetters -g {group}"
         )));

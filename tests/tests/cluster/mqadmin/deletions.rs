@@ -150,6 +150,13 @@ async fn apaches_deletion_of_a_consumer_group_leaves_its_dead_letters() {
         tool.ok(delete_letters(group)).await;
     }
 
+    // A running consumer creates its consumer group again between the tool's two requests.
+    cluster.topic("running", 1).await;
+    make_dead_letter(&shell, "running", "running").await;
+    tool.ok(Frame::new(207).with("groupName", "running").with("cleanOffset", true)).await;
+    shell.ok("updateSubGroup -g running").await;
+    assert_has(&tool.call(delete_letters("running")).await.remark, "discardDeadLetters");
+
     // This request comes from a command that names the topic.
     make_dead_letter(&shell, "ledger", "orders").await;
     tool.ok(delete_letters("ledger")).await;
