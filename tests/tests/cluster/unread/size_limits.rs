@@ -1,7 +1,10 @@
 //! A size limit evicts consumed messages, and then refuses the topic whose backlog fills it.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use tests::Cluster;
+use tests::consumer::INVISIBLE;
 
 use super::steps::{
     assert_names, commands_in, run_confirmed, stored, until_refusal_is, until_stored,
@@ -44,6 +47,52 @@ async fn a_topic_at_its_limit_loses_its_consumed_messages_and_is_then_refused() 
     orders.send(1).await;
     orders.consume("billing").await;
     bystander.assert_all_stored().await;
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pull_of_a_topic_with_a_limit_reports_the_messages_that_it_has_skipped() {
+    let cluster = Cluster::of(1).start().await;
+    let unlimited = Traffic::new(&cluster, "unlimited", BODY).await;
+    let orders = Traffic::new(&cluster, "orders", BODY).await;
+    admin(&cluster, &format!("updateTopic -t orders --retentionBytes {TOPIC_LIMIT}")).await;
+
+    // The first pull would be the first to time out.
+    let mut connection = orders.connect().await;
+    let mut waiting = Vec::new();
+    for (topic, wait_ms) in [("unlimited", 15_000), ("orders", 20_000)] {
+        let pull = remoting::pull(0).with("topic", topic).with("subscription", "other");
+        let pull = pull.with("sysFlag", 6).with("suspendTimeoutMillis", wait_ms);
+        waiting.push(connection.send(pull).await);
+    }
+    unlimited.send(1).await;
+    orders.send(1).await;
+
+    let response = connection.next().await.expect("a response");
+    assert_eq!(response.opaque, waiting[1]);
+    assert_eq!(response.fields["nextBeginOffset"], "1");
+    assert!(response.body.is_empty());
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_receive_call_holds_no_message_that_its_filter_rejects() {
+    let cluster = Cluster::of(1).set("log.retention_grace", "0s").start().await;
+    let orders = Traffic::new(&cluster, "orders", BODY).await;
+    admin(&cluster, &format!("updateTopic -t orders --retentionBytes {TOPIC_LIMIT}")).await;
+    orders.register("billing").await;
+
+    let mut consumer = orders.consumer("billing").with_filter("other");
+    let is_evicted = async {
+        orders.send(12).await;
+        until_stored(&cluster, "orders", |count| count <= 9).await;
+    };
+    tokio::select! {
+        received = consumer.receive(1, INVISIBLE, Duration::from_secs(20)) => {
+            panic!("the call has ended first: {:?}", received.map(|all| all.len()));
+        }
+        () = is_evicted => {}
+    }
     cluster.finish().await;
 }
 

@@ -143,6 +143,7 @@ impl PullOps {
             let Pull { wait_until, deadline, .. } = open.pull;
             let may_wait = !self.replica.is_stopping() && Instant::now() < wait_until;
             let may_park = may_wait
+                && !self.must_report_skipped(open)
                 && (open.unconfirmed.is_none() || wait_until + CONFIRM_RESERVE <= deadline);
             let topics_version = self.view.read(State::topics_version);
             let max_bytes = open.max_bytes.min(self.replica.response_allowance());
@@ -234,6 +235,12 @@ impl PullOps {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// A consumer commits past the messages that its filter has rejected only after a response.
+    fn must_report_skipped(&self, OpenPull { pull, began, .. }: &OpenPull) -> bool {
+        let skipped = pull.offset.0.saturating_sub(began.0);
+        skipped > 0 && skipped >= self.view.max_uncommitted_skips(&pull.topic)
     }
 
     pub(super) fn join_waiters(&self, topic: &Topic, queue: QueueId) -> Result<PullWaiter, Error> {

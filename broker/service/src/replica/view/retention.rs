@@ -9,7 +9,27 @@ use crate::machine::{
 };
 use crate::replica::error::{Error, store};
 
+/// Skipped messages that are not committed yet may take one part in this many of a limit.
+const SKIPPED_SHARE: u64 = 8;
+
 impl View {
+    /// The messages of a queue that a long poll may skip before its consumer group must commit past
+    /// them. Until then they count as unread, and a backlog can be refused from the size of a
+    /// segment or the topic's limit on.
+    pub(crate) fn max_uncommitted_skips(&self, topic: &Topic) -> u64 {
+        let state = self.state.read();
+        let Some(known) = state.topic(topic) else { return u64::MAX };
+        let limit = match known.retention().bytes {
+            0 => state.segment(),
+            own => own.min(state.segment()),
+        };
+
+        let live = state.retained_of(topic);
+        let message_bytes = live.bytes.checked_div(live.references).unwrap_or(0).max(1);
+        let queues = u64::from(known.config().queues).max(1);
+        (limit / SKIPPED_SHARE / queues / message_bytes).max(1)
+    }
+
     /// A topic's retention setting.
     pub fn retention(&self, topic: &Topic) -> Retention {
         self.state.read().topic(topic).map(TopicState::retention).unwrap_or_default()

@@ -42,7 +42,7 @@ fn a_filter_that_matches_nothing_skips_every_queue_in_bounded_commands() {
         let mut plan = plan(&script, first, FilterState::Tags(&[7]));
         let left = (QUEUES - first) as usize;
         assert_eq!(plan.plan.more, left > MAX_QUEUES_PER_COMMAND);
-        assert!(!(plan.plan.more && Skipped::default().defer(plan.only_skips())));
+        assert!(!(plan.plan.more && Skipped::default().defer(plan.only_skips(), || u64::MAX)));
         let picks = plan.take_picks();
         assert_eq!(picks.len(), left.min(MAX_QUEUES_PER_COMMAND));
         let pop = PopFifo {

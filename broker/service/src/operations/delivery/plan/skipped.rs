@@ -67,10 +67,16 @@ impl Skipped {
             .map_or(from, |range| range.end)
     }
 
-    /// Takes the ranges of a plan that only skips. Returns whether its proposal can wait.
-    pub(crate) fn defer(&mut self, ranges: Option<Vec<(QueueId, Range<QueueOffset>)>>) -> bool {
+    /// Takes the ranges of a plan that only skips. Returns whether its proposal can wait, which
+    /// it cannot from `max_messages` in a queue on.
+    pub(crate) fn defer(
+        &mut self,
+        ranges: Option<Vec<(QueueId, Range<QueueOffset>)>>,
+        max_messages: impl FnOnce() -> u64,
+    ) -> bool {
         let Some(ranges) = ranges else { return false };
-        let is_short = |range: &Range<QueueOffset>| range.end.0 - range.start.0 < MAX_MESSAGES;
+        let max_messages = max_messages().min(MAX_MESSAGES);
+        let is_short = |range: &Range<QueueOffset>| range.end.0 - range.start.0 < max_messages;
         let defer = !self.flush
             && !self.misses.lock().is_partial
             && ranges.len() < MAX_QUEUES

@@ -424,8 +424,13 @@ impl DeliveryOps {
                 &pick_request,
                 |queues, reserved, request| plan(queues, reserved, request),
             );
+            let max_skips = || self.view.max_uncommitted_skips(&poll.topic);
             let mut plan = match planned {
-                Ok(Some(plan)) if !plan.is_empty() && !skipped.defer(plan.only_skips()) => plan,
+                Ok(Some(plan))
+                    if !plan.is_empty() && !skipped.defer(plan.only_skips(), max_skips) =>
+                {
+                    plan
+                }
                 Ok(Some(plan)) if plan.unknown => return Poll::Ready(Ok(ScanResult::Unknown)),
                 Ok(_) => return Poll::Ready(Ok(ScanResult::Nothing)),
                 Err(error) => return Poll::Ready(Err(error)),

@@ -149,7 +149,8 @@ impl DeliveryOps {
                 self.rollouts.report_wait(poll.consumer(), *queue, *offset);
             }
 
-            let idle = plan.is_empty() || skipped.defer(plan.only_skips());
+            let max_skips = || self.view.max_uncommitted_skips(&poll.topic);
+            let idle = plan.is_empty() || skipped.defer(plan.only_skips(), max_skips);
             let may_read = may_read || idle && poll.has_time();
             if may_read && !plan.plan.full && !plan.unread.is_empty() {
                 return Poll::Ready(Ok(ScanResult::Unread(plan.unread)));
