@@ -25,12 +25,17 @@ use crate::blocking::run_blocking;
 use crate::consensus::machine::{Machine, RaftNode};
 use crate::consensus::types::from_raft;
 use crate::replica::fatal::FatalError;
+use crate::replica::local::LocalNode;
 use crate::replica::stats::MaintenanceCounters;
 use crate::snapshot::store::{SnapshotStore, StoredSnapshot};
 use crate::{Applied, ApplyError, Error, snapshot};
 
 /// Interval between checks for dead segments.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval while the log grows on a disk with less than [`SCARCE_BYTES`] free, which it could
+/// otherwise fill between two checks.
+const URGENT_INTERVAL: Duration = Duration::from_millis(100);
+const SCARCE_BYTES: u64 = 2 << 30;
 /// How long to wait for Raft to purge entries; the next check retries.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after a failed snapshot, for example for lack of space.
@@ -43,6 +48,7 @@ const RENEW_SEGMENTS: u64 = 16;
 pub(crate) struct Purger {
     pub(crate) remover: Remover,
     pub(crate) space: Arc<Space>,
+    pub(crate) local: Arc<LocalNode>,
     pub(crate) segment_size: u64,
     pub(crate) failure: FatalError,
 }
@@ -63,6 +69,9 @@ impl Purger {
             let applied = view.watermarks.marks().applied;
             if std::mem::replace(&mut refreshed_at, applied) != applied {
                 self.remover.refresh_released().await;
+                if self.is_space_scarce() {
+                    ticks.reset_after(URGENT_INTERVAL);
+                }
             }
             let removable = self.remover.removable(&view.dead());
             let is_snapshot_outdated = match &removable {
@@ -129,6 +138,11 @@ impl Purger {
                 sleep(RETRY_INTERVAL).await;
             }
         }
+    }
+
+    fn is_space_scarce(&self) -> bool {
+        let disk = self.local.disk();
+        disk.total > 0 && disk.free < SCARCE_BYTES
     }
 
     fn is_old(&self, since: LogOffset) -> bool {

@@ -88,9 +88,14 @@ impl Services {
         };
         tasks.spawn(watch_log(commit_log.clone(), shared.failure.clone()));
         let failure = shared.failure.clone();
-        tasks.spawn(
-            Purger { remover: remover.clone(), space: space.clone(), segment_size, failure }.run(),
-        );
+        let purger = Purger {
+            remover: remover.clone(),
+            space: space.clone(),
+            local: shared.local.clone(),
+            segment_size,
+            failure,
+        };
+        tasks.spawn(purger.run());
         let scrubber = Scrubber {
             raft: raft.clone(),
             log: commit_log.clone(),

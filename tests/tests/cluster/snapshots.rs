@@ -68,6 +68,13 @@ async fn stop_follower_until_purged(cluster: &Cluster, producer: &Producer) -> A
     })
     .await;
     cluster.groups[0].logs_shrink_to(3 * SEGMENT).await;
+
+    // The snapshot of the purge may cover little of the log that is left.
+    let (leader, _) = cluster.leader().await;
+    let broker_name = cluster.broker_name.clone();
+    let request = proto::admin::MakeSnapshotRequest { broker_name, node_id: leader.id };
+    let made = leader.rpc().admin().make_snapshot(request).await.expect("a response");
+    assert_eq!(made.into_inner().error, None);
     follower
 }
 

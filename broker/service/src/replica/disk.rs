@@ -5,6 +5,8 @@
 //! | `high` | a majority of the voters | consumed messages are evicted, on all replicas, and then the largest backlogs are refused |
 //! | `full` | this node, or enough voters that no majority has space | all sends are refused, so that neither the log nor the key-value store runs out of space. If only the leader is full, another voter takes over |
 //!
+//! On a small disk, less than [`WORKING_SEGMENTS`] lie between the two. Eviction then begins earlier.
+//!
 //! A minority that is short of space causes no eviction: it falls behind until it has space. A
 //! replica that does not report its disk never counts towards eviction.
 
@@ -20,8 +22,15 @@ use proto::units::display_size;
 use raft::NodeId;
 use tokio::sync::Notify;
 
+use crate::settings::Config;
+
 /// Poll interval. A disk takes longer than this to fill up from the `full` threshold.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A topic whose consumers keep up needs the two newest segments, and one that awaits its removal.
+pub(crate) const WORKING_SEGMENTS: u64 = 3;
+/// Eviction for the working segments frees at most one part in this many of a disk.
+const MAX_WORKING_SHARE: u64 = 8;
 
 /// Disk usage thresholds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +41,18 @@ pub struct DiskSettings {
     pub full: u64,
     /// Neither percentage applies while this many bytes are free.
     pub reserve: u64,
+    pub segment_size: u64,
+}
+
+impl DiskSettings {
+    pub(crate) fn of(Config { log, .. }: &Config) -> Self {
+        Self {
+            high: log.disk_high,
+            full: log.disk_full,
+            reserve: log.disk_reserve.0,
+            segment_size: log.segment_size.0,
+        }
+    }
 }
 
 /// Space on a file system in bytes, excluding blocks reserved for other users.
@@ -80,6 +101,7 @@ pub struct Disk {
     /// The broker group's thresholds for eviction. Sends are refused by this node's own.
     eviction: Mutex<DiskSettings>,
     seen: Mutex<Space>,
+    log_capacity: Mutex<Option<u64>>,
     replicas: Mutex<Vec<ReplicaDisk>>,
     /// The usage last logged for each replica.
     logged: Mutex<BTreeMap<NodeId, Usage>>,
@@ -93,6 +115,7 @@ impl Disk {
             settings,
             eviction: Mutex::new(settings),
             seen: Mutex::default(),
+            log_capacity: Mutex::default(),
             replicas: Mutex::default(),
             logged: Mutex::default(),
             shortage: Notify::new(),
@@ -231,7 +254,8 @@ impl Disk {
     pub(crate) fn is_nearly_short(&self) -> bool {
         let is_near = |space: Space| {
             let margin = (space.total / 25).min(self.settings.reserve / 4);
-            self.usage_of(Space { free: space.free.saturating_sub(margin), ..space }) > Usage::Fine
+            let later = Space { free: space.free.saturating_sub(margin), ..space };
+            self.usage_of(later) > Usage::Fine || self.room_of(later) < self.working_room(later)
         };
 
         let replicas = self.replicas.lock().clone();
@@ -249,17 +273,31 @@ impl Disk {
 
     /// Where the reserve sets the thresholds, they keep the ratio of the percentages.
     fn reserve_when_full(&self) -> u64 {
-        let DiskSettings { high, full, reserve } = self.settings;
+        let DiskSettings { high, full, reserve, .. } = self.settings;
         if high < full && full < 100 { reserve / (100 - high) * (100 - full) } else { reserve }
+    }
+
+    /// The free bytes at which a disk is full. The voters agree on `high` only, so a typo in this
+    /// node's `full` must not bring an eviction forward.
+    fn free_when_full(&self, space: Space) -> u64 {
+        let min_free = space.total / 100 * 100_u64.saturating_sub(self.settings.full);
+        min_free.min(self.reserve_when_full()).min(self.free_when_high(space))
+    }
+
+    fn room_of(&self, space: Space) -> u64 {
+        space.free.saturating_sub(self.free_when_full(space))
+    }
+
+    /// The size that the log can reach until this node is full. `None` if the state's file system
+    /// is the fuller one, or if history is never evicted and takes all the room anyway.
+    pub(crate) fn log_capacity(&self) -> Option<u64> {
+        let evicts = self.eviction.lock().high < 100;
+        self.log_capacity.lock().filter(|_| evicts)
     }
 
     /// Bytes that can be written until a majority of the voters is full.
     pub(crate) fn room(&self) -> u64 {
-        let room_of = |space: Space| {
-            let min_free = space.total / 100 * 100_u64.saturating_sub(self.settings.full);
-            space.free.saturating_sub(min_free.min(self.reserve_when_full()))
-        };
-
+        let room_of = |space| self.room_of(space);
         let replicas = self.replicas.lock();
         let voters = replicas.iter().filter(|replica| replica.voter);
         let mut rooms: Vec<u64> =
@@ -273,17 +311,19 @@ impl Disk {
     pub(crate) fn describe_shortage(&self, log_bytes: u64) -> String {
         let is_full = self.is_full();
         let own = self.space();
+        let is_high = self.excess() > 0;
         let is_own = if is_full { self.is_full_at(own) } else { self.excess_of(own) > 0 };
         let reported = self.replicas.lock().clone();
         let voters = reported.iter().filter(|replica| replica.voter);
         let fullest = voters.filter_map(|replica| replica.space).min_by_key(|space| space.free);
         let space = if is_own { own } else { fullest.unwrap_or(own) };
 
-        let whose = if is_own { "the leader" } else { "a replica" };
-        let (state, key, percent) = if is_full {
-            ("full", "log.disk_full", self.settings.full)
+        let whose = if space == own { "the leader" } else { "a replica" };
+        let state = if is_full { "full" } else { "nearly full" };
+        let (key, percent) = if is_high && !is_full {
+            ("log.disk_high", self.eviction.lock().high)
         } else {
-            ("nearly full", "log.disk_high", self.eviction.lock().high)
+            ("log.disk_full", self.settings.full)
         };
         let mut text = format!(
             "the disk of {whose} is {state}: {} % is used and {} is free, and {key} is {percent}",
@@ -291,6 +331,9 @@ impl Disk {
             rounded_size(space.free),
         );
 
+        if !is_full && !is_high {
+            text += "; the room that is left is kept for topics whose consumers keep up";
+        }
         if self.eviction.lock().high == 100 {
             text += "; log.disk_high is 100, so no message is deleted before its retention time";
         }
@@ -315,10 +358,22 @@ impl Disk {
         excesses.get(excesses.len() / 2).copied().unwrap_or_else(|| self.excess_of(self.space()))
     }
 
-    pub(crate) fn excess_of(&self, space: Space) -> u64 {
+    /// The free bytes below which messages are evicted.
+    fn free_when_high(&self, space: Space) -> u64 {
         let DiskSettings { high, reserve, .. } = *self.eviction.lock();
-        let min_free = space.total / 100 * 100_u64.saturating_sub(high);
-        min_free.min(reserve).saturating_sub(space.free)
+        (space.total / 100 * 100_u64.saturating_sub(high)).min(reserve)
+    }
+
+    pub(crate) fn excess_of(&self, space: Space) -> u64 {
+        self.free_when_high(space).saturating_sub(space.free)
+    }
+
+    /// The room below `full` that eviction keeps free for the working segments.
+    pub(crate) fn working_room(&self, space: Space) -> u64 {
+        if self.eviction.lock().high == 100 {
+            return 0;
+        }
+        (WORKING_SEGMENTS * self.settings.segment_size).min(space.total / MAX_WORKING_SHARE)
     }
 
     /// The file system that has passed the highest threshold. Percentages only break a tie: a large
@@ -327,12 +382,23 @@ impl Disk {
         spaces.into_iter().max_by_key(|space| (self.usage_of(*space), space.used_percent()))
     }
 
-    /// Polls the file systems of `paths` until dropped; the fullest counts. Passes each observation
-    /// to `replicas`, which returns the reports of all members.
-    pub async fn watch(&self, paths: Vec<PathBuf>, replicas: impl Fn(Space) -> Vec<ReplicaDisk>) {
+    /// Polls the file systems of the log and the state until dropped; the fuller one counts. Passes
+    /// each observation to `replicas`, which returns the reports of all members.
+    pub async fn watch(
+        &self,
+        paths: [PathBuf; 2],
+        log_bytes: impl Fn() -> u64,
+        replicas: impl Fn(Space) -> Vec<ReplicaDisk>,
+    ) {
         loop {
-            let spaces = paths.iter().filter_map(|path| space_at(path));
-            if let Some(fullest) = self.fullest(spaces) {
+            let [of_log, of_state] = paths.each_ref().map(|path| space_at(path));
+            if let Some(fullest) = self.fullest(of_log.into_iter().chain(of_state)) {
+                let capacity = |space: Space| {
+                    (space.free + log_bytes()).saturating_sub(self.free_when_full(space))
+                };
+                *self.log_capacity.lock() =
+                    of_log.filter(|space| space.total == fullest.total).map(capacity);
+
                 self.observe(fullest);
                 self.observe_replicas(replicas(fullest));
             }
@@ -369,8 +435,11 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
+    const DEFAULTS: DiskSettings =
+        DiskSettings { high: 85, full: 90, reserve: 16 * GIB, segment_size: GIB / 4 };
+
     fn seen(total: u64, free: u64) -> Disk {
-        let disk = Disk::new(DiskSettings { high: 85, full: 90, reserve: 16 * GIB });
+        let disk = Disk::new(DEFAULTS);
         disk.observe(Space { total, free });
         disk
     }
@@ -396,6 +465,19 @@ mod tests {
         let free = [(1, 50), (2, 2), (3, 13)];
         disk.observe_replicas(free.map(|(node, free)| replica(node, true, free * GIB)).into());
         assert_eq!(disk.room(), 3 * GIB, "one full replica is a minority");
+    }
+
+    #[test]
+    fn the_working_room_is_three_segments_or_an_eighth_of_the_disk() {
+        let working_room = |total| seen(total, 0).working_room(Space { total, free: 0 });
+        assert_eq!([100 * GIB, 2 * GIB].map(working_room), [3 * GIB / 4, GIB / 4]);
+    }
+
+    #[test]
+    fn a_typo_in_the_limit_for_refusals_does_not_shrink_the_room() {
+        let disk = Disk::new(DiskSettings { full: 9, ..DEFAULTS });
+        disk.observe(Space { total: 100 * GIB, free: 50 * GIB });
+        assert_eq!(disk.room(), 35 * GIB);
     }
 
     #[test]
@@ -443,7 +525,7 @@ mod tests {
 
     #[test]
     fn a_hundred_percent_is_never_exceeded() {
-        let disk = Disk::new(DiskSettings { high: 100, full: 100, reserve: 16 * GIB });
+        let disk = Disk::new(DiskSettings { high: 100, full: 100, ..DEFAULTS });
         // The total is not a multiple of 100.
         disk.observe(Space { total: GIB + 77, free: 0 });
         assert_eq!((disk.is_full(), disk.excess()), (false, 0));
@@ -518,10 +600,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_real_disk_is_seen() {
-        let disk = Disk::new(DiskSettings { high: 100, full: 100, reserve: 1 });
-        let paths = vec![PathBuf::from("/no/such/path"), std::env::temp_dir()];
-        let _ = tokio::time::timeout(Duration::from_millis(20), disk.watch(paths, |_| Vec::new()))
-            .await;
+        let disk = Disk::new(DEFAULTS);
+        let paths = [PathBuf::from("/no/such/path"), std::env::temp_dir()];
+        let watch = disk.watch(paths, || 0, |_| Vec::new());
+        let _ = tokio::time::timeout(Duration::from_millis(20), watch).await;
         assert!(disk.space().total > 0);
     }
 }

@@ -110,11 +110,7 @@ impl Settings {
         Settings {
             name: config.broker_name.parse().expect("validated"),
             advertised,
-            disk: DiskSettings {
-                high: config.log.disk_high,
-                full: config.log.disk_full,
-                reserve: config.log.disk_reserve.0,
-            },
+            disk: DiskSettings::of(config),
             long_polls: config.limits.long_polls,
             send_bytes: config.limits.send_bytes.bytes(),
             receive_bytes: config.limits.receive_bytes.bytes(),

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 use proto::Topic;
+use raft::LogOffset;
 use tracing::{info, warn};
 
 use super::{Error, Replica};
@@ -78,8 +79,13 @@ impl Replica {
         self.disk.describe_shortage(self.log_bytes())
     }
 
+    /// The end of this replica's log.
+    pub(crate) fn log_end(&self) -> LogOffset {
+        self.group.log_span().map_or(LogOffset(0), |span| span.end)
+    }
+
     /// The size of this replica's segment files.
-    pub(crate) fn log_bytes(&self) -> u64 {
+    pub fn log_bytes(&self) -> u64 {
         let segment = self.view.read(State::segment);
         self.group.log_bytes().next_multiple_of(segment)
     }

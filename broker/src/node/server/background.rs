@@ -156,7 +156,7 @@ async fn sample_rates(broker: Arc<Broker>) {
 
 /// The log and the state may be on separate file systems.
 fn watch_disk(broker: Arc<Broker>, data_dir: &DataDir) -> impl Future<Output = ()> + use<> {
-    let paths = vec![data_dir.log(), data_dir.state()];
+    let paths = [data_dir.log(), data_dir.state()];
     broker.replica.group.set_snapshot_reserve(SNAPSHOT_RESERVE);
     async move {
         let replicas = |own: Space| {
@@ -172,6 +172,6 @@ fn watch_disk(broker: Arc<Broker>, data_dir: &DataDir) -> impl Future<Output = (
                 })
                 .collect()
         };
-        broker.replica.disk.watch(paths, replicas).await;
+        broker.replica.disk.watch(paths, || broker.replica.log_bytes(), replicas).await;
     }
 }

@@ -1,9 +1,10 @@
 //! Backlogs on a small disk, with the default watermarks. Mounting it needs root.
 
 use std::ffi::OsString;
+use std::time::Duration;
 
 use jepsen::db::arguments;
-use tests::cluster::{CATCH_UP, DRAIN};
+use tests::cluster::CATCH_UP;
 use tests::file_system::Mount;
 use tests::{Cluster, eventually, scaled};
 
@@ -49,7 +50,7 @@ async fn a_full_disk_blames_the_largest_backlog_and_not_a_bystander() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root to mount file systems"]
 async fn a_backlog_that_fills_the_disk_is_refused_and_stays_whole() {
-    const DISK_MIB: u64 = 120;
+    const DISK_MIB: u64 = 280;
     let (cluster, mount) = on_disk_of(DISK_MIB).await;
     let orders = Traffic::new(&cluster, "orders", LARGE).await;
     orders.register("billing").await;
@@ -113,10 +114,57 @@ async fn a_disk_that_other_files_fill_names_the_setting_and_apaches_ratio_helps(
     drop(mount);
 }
 
+/// A topic floods the disk as fast as it can, and another one then sends the disk's size.
+async fn leaves_room_after_a_flood(has_history: bool) {
+    const DISK_MIB: u32 = 240;
+    let (cluster, mount) = on_disk_of(DISK_MIB.into()).await;
+    let flood = Traffic::new(&cluster, "flood", LARGE).await;
+    let busy = Traffic::new(&cluster, "busy", LARGE).await;
+    flood.register("away").await;
+    busy.register("prompt").await;
+    let mut consumer = busy.consumer("prompt");
+    let mut pace = tokio::time::interval(STEP_MIB * TIME_PER_MIB);
+    pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut keep_up = async |mib: u32| {
+        for _ in 0..mib / STEP_MIB {
+            pace.tick().await;
+            busy.send_to(STEP_MIB as usize * LARGE_PER_MIB, &mut consumer).await;
+        }
+    };
+    if has_history {
+        keep_up(DISK_MIB / 4).await;
+    }
+
+    // A full disk refuses it too, until the history is evicted.
+    eventually("the flood is stopped for its backlog", CATCH_UP, async || {
+        let refusal = flood.flood_pausing(Duration::ZERO).await;
+        if refusal.contains("is nearly full") { Ok(()) } else { Err(refusal) }
+    })
+    .await;
+
+    keep_up(DISK_MIB).await;
+    assert!(flood.count() > u64::from(DISK_MIB) / 2 * LARGE_PER_MIB as u64, "{}", flood.count());
+    flood.assert_all_stored().await;
+    cluster.finish().await;
+    drop(mount);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
+async fn a_fast_flood_leaves_room_for_a_topic_that_begins_afterwards() {
+    leaves_room_after_a_flood(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
+async fn a_fast_flood_over_history_leaves_room_for_a_topic_that_keeps_up() {
+    leaves_room_after_a_flood(true).await;
+}
+
 /// One topic's backlog takes 40 % of the disk, and another topic sends twice the disk's size.
 /// `is_mixed` lets the backlog arrive among as much other traffic.
 async fn passes_a_backlog(is_mixed: bool) {
-    let disk_mib = scaled(200, 1000);
+    let disk_mib = scaled(300, 1000);
     let (cluster, mount) = on_disk_of(disk_mib).await;
     let backlog = Traffic::new(&cluster, "backlog", LARGE).await;
     let busy = Traffic::new(&cluster, "busy", LARGE).await;
@@ -132,8 +180,7 @@ async fn passes_a_backlog(is_mixed: bool) {
         backlog.send(step).await;
         if is_mixed {
             pace.tick().await;
-            busy.send(step).await;
-            consumer.catches_up(DRAIN).await;
+            busy.send_to(step, &mut consumer).await;
         }
     }
 
@@ -142,8 +189,7 @@ async fn passes_a_backlog(is_mixed: bool) {
     let before = log_end().await;
     for _ in 0..2 * disk_mib / u64::from(STEP_MIB) {
         pace.tick().await;
-        busy.send(step).await;
-        consumer.catches_up(DRAIN).await;
+        busy.send_to(step, &mut consumer).await;
     }
     let growth = (log_end().await - before) / (2 * disk_mib * MIB) as f64;
     eprintln!("the log has grown by {growth:.2} times the bodies");

@@ -1,9 +1,11 @@
 //! The application's side of the tests: the messages of one topic, each of which is counted.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use jepsen::Message;
 use proto::remoting::Frame;
 use proto::v2::{Code, MessageType};
@@ -20,7 +22,7 @@ pub(super) const MIB: u64 = 1 << 20;
 /// The bodies of the tests that fill a log.
 pub(super) const LARGE: usize = 64 << 10;
 pub(super) const LARGE_PER_MIB: usize = 16;
-/// Disks are measured once a second. A faster sender would overrun those of the tests unseen.
+/// Disks are measured once a second. A faster sender would outrun eviction on those of the tests.
 pub(super) const TIME_PER_MIB: Duration = Duration::from_millis(70);
 /// More than any disk or size limit of these tests takes.
 const MAX_FLOOD_MIB: usize = 400;
@@ -59,6 +61,15 @@ impl<'a> Traffic<'a> {
         assert_eq!(sent, Ok(count), "{} is refused", self.topic);
     }
 
+    /// Sends messages, which `consumer` takes. A refused send may be waiting for it.
+    pub(super) async fn send_to(&self, count: usize, consumer: &mut Consumer) {
+        let mut sending = pin!(self.send(count));
+        while tokio::time::timeout(POLL, &mut sending).await.is_err() {
+            consumer.catches_up(DRAIN).await;
+        }
+        consumer.catches_up(DRAIN).await;
+    }
+
     /// Sends half messages that nobody decides.
     pub(super) async fn send_halves(&self, count: usize) {
         for _ in 0..count {
@@ -83,13 +94,17 @@ impl<'a> Traffic<'a> {
 
     /// Sends [`LARGE`] messages until one is refused.
     pub(super) async fn flood(&self) {
+        self.flood_pausing(TIME_PER_MIB).await;
+    }
+
+    /// Returns the reason of the refusal.
+    pub(super) async fn flood_pausing(&self, time_per_mib: Duration) -> String {
         for _ in 0..MAX_FLOOD_MIB {
-            for _ in 0..LARGE_PER_MIB {
-                if self.refusal().await.is_some() {
-                    return;
-                }
+            let refusals = join_all((0..LARGE_PER_MIB).map(|_| self.refusal())).await;
+            if let Some(refusal) = refusals.into_iter().flatten().next() {
+                return refusal;
             }
-            tokio::time::sleep(TIME_PER_MIB).await;
+            tokio::time::sleep(time_per_mib).await;
         }
         panic!("{} has taken {MAX_FLOOD_MIB} MiB", self.topic);
     }

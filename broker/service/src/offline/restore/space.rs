@@ -40,9 +40,8 @@ pub(super) fn check(
 }
 
 /// A warning if the restored broker group will evict messages when it starts.
-pub(super) fn eviction_warning(data_dir: &DataDir, Config { log, .. }: &Config) -> Option<String> {
-    let settings =
-        DiskSettings { high: log.disk_high, full: log.disk_full, reserve: log.disk_reserve.0 };
+pub(super) fn eviction_warning(data_dir: &DataDir, config: &Config) -> Option<String> {
+    let settings = DiskSettings::of(config);
     let space =
         space_at(&data_dir.log()).filter(|space| Disk::new(settings).excess_of(*space) > 0)?;
     Some(format!(

@@ -2,8 +2,13 @@
 //!
 //! Once nothing more may be deleted, a topic is refused while its backlog is larger than the room
 //! that is left. So the largest backlogs stop first, and each leaves room for the smaller ones.
+//! The last segments of a disk are kept for the topics whose backlog is less than a segment.
+
+use std::collections::HashMap;
+use std::sync::Arc;
 
 use gateway_core::auth::AuthMode;
+use proto::Topic;
 use proto::queues::is_internal;
 use proto::remoting::retrying_group;
 use proto::units::display_size;
@@ -14,6 +19,28 @@ use super::limits::TopicLimits;
 use super::queues::{Heads, Survey};
 use crate::replica::Error;
 use crate::replica::disk::rounded_size;
+use crate::replica::refusals::Reasons;
+
+/// The messages of a topic that must stay in the log.
+pub(super) struct Backlog<'a> {
+    pub(super) limits: &'a TopicLimits,
+    pub(super) survey: Survey,
+    pub(super) bytes: u64,
+    /// An offload can take all of it.
+    pub(super) is_tiered: bool,
+}
+
+/// The space that is left for backlogs.
+pub(super) struct Scarcity {
+    /// Names the limit that is reached.
+    pub(super) limit: String,
+    pub(super) room: u64,
+    /// Whether only the working segments are left.
+    pub(super) is_crowded: bool,
+    /// Whether all sends are refused.
+    pub(super) is_full: bool,
+    pub(super) segment_size: u64,
+}
 
 impl TopicLimits {
     /// Retries and dead letters are never refused for their backlog, since consumers send them to
@@ -24,9 +51,69 @@ impl TopicLimits {
 }
 
 impl RetentionOps {
+    /// The backlog of each topic, largest first.
+    pub(super) async fn survey_backlogs<'a>(
+        &self,
+        topics: &'a [TopicLimits],
+        heads: &mut HashMap<Topic, Heads>,
+    ) -> Result<Vec<Backlog<'a>>, Error> {
+        let mut backlogs = Vec::with_capacity(topics.len());
+        for limits in topics {
+            let heads = heads.entry(limits.topic.clone()).or_default();
+            let survey = Survey::of(&self.view, limits, heads).await?;
+            let bytes = survey.backlog_of(self.view.retained_of(&limits.topic).bytes);
+            let is_tiered = limits.is_tiered(&self.view);
+            backlogs.push(Backlog { limits, survey, bytes, is_tiered });
+        }
+
+        backlogs.sort_by_key(|backlog| std::cmp::Reverse(backlog.bytes));
+        Ok(backlogs)
+    }
+
+    /// Adds the topics that must not grow to `reasons`.
+    pub(super) async fn refuse(
+        &self,
+        backlogs: &[Backlog<'_>],
+        scarcity: Scarcity,
+        heads: &mut HashMap<Topic, Heads>,
+        reasons: &mut Reasons,
+    ) -> Result<(), Error> {
+        let Scarcity { limit, room, is_crowded, is_full, segment_size } = scarcity;
+
+        // Giving up a backlog of less than a segment frees nothing, so the largest is named instead.
+        let mut cause: Arc<str> = limit.as_str().into();
+        for (rank, Backlog { limits, survey, bytes, is_tiered }) in backlogs.iter().enumerate() {
+            let is_large = *bytes >= segment_size;
+            let is_largest = rank == 0 && (is_large || !is_full);
+            let exceeds_room = *bytes > room;
+            let crowds_others = is_crowded && is_large && !is_tiered;
+            let is_refused =
+                limits.may_be_refused() && (exceeds_room || crowds_others || is_full && is_largest);
+            if !is_refused && !is_largest {
+                continue;
+            }
+
+            let mut reason = Arc::clone(&cause);
+            if is_large || is_largest {
+                let heads = heads.entry(limits.topic.clone()).or_default();
+                let backlog = self.describe_backlog(limits, survey, heads).await?;
+                reason = format!("{limit}; {backlog}").into();
+            }
+            if is_largest && self.may_name_others() {
+                cause = Arc::clone(&reason);
+            }
+            if is_refused {
+                reasons.by_topic.entry(limits.topic.clone()).or_insert(reason);
+            }
+        }
+
+        reasons.full_disk = is_full.then_some(cause);
+        Ok(())
+    }
+
     /// Whether a refusal may name another topic and its consumer group. With access control, the
     /// sender may not be allowed to know them.
-    pub(super) fn may_name_others(&self) -> bool {
+    fn may_name_others(&self) -> bool {
         self.replica.effective_config().config.auth.mode == AuthMode::Off
     }
 

@@ -29,33 +29,57 @@ const COMMAND_REFERENCES: usize = 2048;
 const MAX_COLLECTED: usize = 262_144;
 /// Rate limit of relocation, which leaves capacity for sends.
 const BYTES_PER_SECOND: u64 = 32 << 20;
+/// A dense relocation lets others write one part in this many of its own bytes between its commands.
+const DENSE_SHARE: u64 = 8;
+const DENSE_INTERVAL: Duration = Duration::from_millis(2);
 
 const _: () = assert!(COMMAND_REFERENCES <= Relocate::MAX_MESSAGES);
 const _: () = assert!(COMMAND_REFERENCES <= RelocatedMessage::MAX_REFERENCES);
 
-/// Relocates the oldest segments while that is worthwhile. Returns whether more may be left.
+/// How a compaction shares the log with the sends.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Pace {
+    /// It stops once some messages have moved and the log's end has passed this offset, so that the
+    /// caller can check its limits.
+    pub(super) until: LogOffset,
+    /// Whether it exceeds [`BYTES_PER_SECOND`] as far as is needed to fill segments of its own.
+    pub(super) is_dense: bool,
+}
+
+/// Relocates the oldest segments while that is worthwhile, and the log's end is below `until`.
+/// Returns whether more may be left.
 pub(super) async fn relocate_oldest(
     ops: &Arc<RetentionOps>,
     over_limit: bool,
+    until: LogOffset,
 ) -> Result<bool, Error> {
     for _ in 0..SEGMENTS {
         let Some((base, _)) = ops.view.relocation_candidate(SPARSE_SHARE, over_limit) else {
             return relocate_repeated(ops, over_limit).await;
         };
-        if compact(ops, base).await? == 0 {
+        if compact(ops, base, Pace { until, is_dense: false }).await? == 0 {
             return Ok(false);
+        }
+        if ops.replica.log_end() >= until {
+            break;
         }
     }
     Ok(true)
 }
 
-/// Relocates all messages of a segment. Returns how many references moved.
-pub(super) async fn compact(ops: &Arc<RetentionOps>, base: LogOffset) -> Result<u64, Error> {
+/// Relocates the messages of a segment. Returns how many references moved.
+pub(super) async fn compact(
+    ops: &Arc<RetentionOps>,
+    base: LogOffset,
+    pace: Pace,
+) -> Result<u64, Error> {
     let bytes = ops.view.read(|state| state.segment_refs(base)).bytes;
 
     // The full scan is left with timers, transactions, and messages that were moved or repeated.
-    let mut moved = relocate_found(ops, base, State::contemporary_references_in).await?;
-    moved += relocate_found(ops, base, State::references_in).await?;
+    let mut moved = relocate_found(ops, base, pace, State::contemporary_references_in).await?;
+    if moved == 0 || ops.replica.log_end() < pace.until {
+        moved += relocate_found(ops, base, pace, State::references_in).await?;
+    }
 
     info!(segment = base.0, messages = moved, bytes, "messages relocated");
     Ok(moved)
@@ -72,6 +96,7 @@ type Scan = fn(
 async fn relocate_found(
     ops: &Arc<RetentionOps>,
     base: LogOffset,
+    pace: Pace,
     scan: Scan,
 ) -> Result<u64, Error> {
     let expected = ops.view.read(|state| state.segment_refs(base)).references;
@@ -87,7 +112,10 @@ async fn relocate_found(
         found += locations.len() as u64;
         for location in locations {
             if batch.is_full_with(&location) {
-                moved += std::mem::take(&mut batch).propose(ops).await?;
+                moved += std::mem::take(&mut batch).propose(ops, pace.is_dense).await?;
+                if moved > 0 && ops.replica.log_end() >= pace.until {
+                    return Ok(moved);
+                }
             }
             batch.add(location);
         }
@@ -96,7 +124,7 @@ async fn relocate_found(
         tokio::task::yield_now().await;
     }
 
-    Ok(moved + batch.propose(ops).await?)
+    Ok(moved + batch.propose(ops, pace.is_dense).await?)
 }
 
 /// The segment that a scan last found too full to relocate, with its number of references then.
@@ -135,11 +163,11 @@ async fn relocate_repeated(ops: &Arc<RetentionOps>, over_limit: bool) -> Result<
     let mut moved = 0;
     for location in locations {
         if batch.is_full_with(&location) {
-            moved += std::mem::take(&mut batch).propose(ops).await?;
+            moved += std::mem::take(&mut batch).propose(ops, false).await?;
         }
         batch.add(location);
     }
-    moved += batch.propose(ops).await?;
+    moved += batch.propose(ops, false).await?;
 
     info!(segment = base.0, messages = moved, "messages relocated");
     Ok(moved > 0)
@@ -200,13 +228,15 @@ impl RelocationBatch {
         self.references += 1;
     }
 
-    /// Proposes the batch. Returns how many references moved.
-    async fn propose(self, ops: &Arc<RetentionOps>) -> Result<u64, Error> {
+    /// Proposes the batch, and waits for its share of the rate. Returns how many references moved.
+    async fn propose(self, ops: &Arc<RetentionOps>, is_dense: bool) -> Result<u64, Error> {
         if self.references == 0 {
             return Ok(0);
         }
         let started = Instant::now();
         let bytes = self.bytes;
+        let diluted_at = ops.replica.log_end() + (bytes + bytes / DENSE_SHARE);
+
         let messages = self.messages.into_iter().map(|((from, len), all)| {
             let references = all.into_iter().map(|lying| lying.reference).collect();
             let bytes = if ops.view.is_lost(from) {
@@ -222,8 +252,17 @@ impl RelocationBatch {
             Outcome::Carried { references, .. } => references,
             other => unexpected(&other),
         };
+
         let share = Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND as f64);
-        tokio::time::sleep_until((started + share).into()).await;
+        let is_diluted = async {
+            while ops.replica.log_end() < diluted_at {
+                tokio::time::sleep(DENSE_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = tokio::time::sleep_until((started + share).into()) => {}
+            () = is_diluted, if is_dense => {}
+        }
         Ok(moved.into())
     }
 }

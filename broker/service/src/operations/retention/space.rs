@@ -4,6 +4,7 @@
 //! of sparse ones, the eviction of consumed messages, and last the compaction of fuller segments.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use proto::Timestamp;
@@ -14,6 +15,7 @@ use crate::machine::Segment;
 use crate::machine::base::level::LOG_GAPS;
 use crate::monitoring::EvictionCause;
 use crate::replica::View;
+use crate::replica::disk::WORKING_SEGMENTS;
 
 /// How long it takes until freed segments show in the replicas' disk reports.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
@@ -22,22 +24,73 @@ const DEAD_SEGMENT_TIME: Duration = Duration::from_hours(1);
 /// Topics with small backlogs may take the log beyond its size limit: by one part in this many, or
 /// by [`MIN_MARGIN_SEGMENTS`] if that is more.
 const MARGIN_SHARE: u64 = 10;
-/// A topic whose consumers keep up needs the two newest segments, and one that awaits its removal.
-const MIN_MARGIN_SEGMENTS: u64 = 4;
+/// The segment that passes the limit, and those that a topic needs whose consumers keep up.
+const MIN_MARGIN_SEGMENTS: u64 = 1 + WORKING_SEGMENTS;
+/// What a sender can add until its refusal takes effect: one part in this many of the log's
+/// capacity, and at most [`MAX_OVERSHOOT`].
+const OVERSHOOT_SHARE: u64 = 10;
+const MAX_OVERSHOOT: u64 = 64 << 20;
+
+/// The segments that a run of compactions frees beyond the shortage.
+const RUN_SEGMENTS: u64 = 4;
+
+/// Makes compactions come in runs, which fill whole segments with a backlog. A single one would put
+/// the backlog among other traffic again, and so it would be copied each time the log wraps around.
+#[derive(Debug, Default)]
+pub(super) struct CompactionRun {
+    /// The size of the log at which the present run ends, and the limit that began it.
+    target: Option<(u64, EvictionCause)>,
+}
+
+impl CompactionRun {
+    pub(super) fn is_active(&self) -> bool {
+        self.target.is_some()
+    }
+
+    /// The shortage that the next step has to work against.
+    pub(super) fn extend(&mut self, log: &Log, shortage: Option<Shortage>) -> Option<Shortage> {
+        self.target = self.target.filter(|(target, _)| *target < log.bytes());
+        let Some((target, cause)) = self.target else { return shortage };
+
+        let nothing = Shortage { cause, bytes_to_free: 0, room: u64::MAX, is_cramped: false };
+        let shortage = shortage.unwrap_or(nothing);
+        Some(Shortage {
+            bytes_to_free: shortage.bytes_to_free.max(log.bytes() - target),
+            ..shortage
+        })
+    }
+
+    /// Begins a run with the compaction of a segment that is not sparse, and ends it when nothing is
+    /// left to free.
+    pub(super) fn follow(&mut self, log: &Log, shortage: Shortage, step: Step) {
+        match step {
+            Step::Compact(base) | Step::Refuse(Some(base)) if log.allows_gaps => {
+                let is_backlog =
+                    |segment: &Segment| segment.base == base && !log.is_sparse(segment);
+                if self.target.is_none() && log.segments.iter().any(is_backlog) {
+                    let to_free = shortage.bytes_to_free + RUN_SEGMENTS * log.segment_size;
+                    self.target = Some((log.bytes().saturating_sub(to_free), shortage.cause));
+                }
+            }
+            Step::Refuse(_) => self.target = None,
+            Step::Compact(_) | Step::Release(_) | Step::Evict(_) => {}
+        }
+    }
+}
 
 /// The size of the log's files in the last rounds.
 #[derive(Debug, Default)]
 pub(super) struct RecentSizes(VecDeque<(Instant, u64)>);
 
 impl RecentSizes {
-    /// The size that the disk reports may still count: that of [`REPORT_DELAY`] ago, if the log has
-    /// shrunk since. Otherwise one shortage would be evicted for twice.
-    pub(super) fn as_reported(&mut self, bytes: u64, now: Instant) -> u64 {
+    /// The sizes that the disk reports may count, which are up to [`REPORT_DELAY`] old.
+    pub(super) fn as_reported(&mut self, bytes: u64, now: Instant) -> RangeInclusive<u64> {
         self.0.push_back((now, bytes));
         while self.0.get(1).is_some_and(|(at, _)| *at + REPORT_DELAY <= now) {
             self.0.pop_front();
         }
-        self.0[0].1.max(bytes)
+        let least = self.0.iter().map(|(_, size)| *size).min().unwrap_or(bytes);
+        least..=self.0[0].1.max(bytes)
     }
 }
 
@@ -50,6 +103,32 @@ pub(super) struct Disks {
     pub(super) room: u64,
     /// The part of the used space that is the log's.
     pub(super) log_bytes: u64,
+    /// The size that the log can reach below `log.disk_full`.
+    pub(super) capacity: Option<u64>,
+    /// The part of the capacity that eviction keeps free.
+    pub(super) working_room: u64,
+}
+
+impl Disks {
+    /// The size of the log above which the working segments lack room.
+    fn comfortable_size(self) -> Option<u64> {
+        Some(self.capacity?.saturating_sub(self.working_room))
+    }
+}
+
+/// The size of all backlogs together that leaves the other topics their working segments.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct BacklogLimit {
+    pub(super) bytes: u64,
+    overshoot: u64,
+}
+
+impl BacklogLimit {
+    /// How much the log may grow until backlogs of this size must be measured again. It is half of
+    /// the way, since other files can lower the limit meanwhile.
+    pub(super) fn safe_growth(self, backlogs: u64) -> u64 {
+        (self.bytes.saturating_sub(backlogs) / 2).max(self.overshoot / 4)
+    }
 }
 
 /// A limit that the log exceeds.
@@ -59,6 +138,8 @@ pub(super) struct Shortage {
     pub(super) bytes_to_free: u64,
     /// The bytes that topics with small backlogs may still add.
     pub(super) room: u64,
+    /// Whether the disks have no room for the working segments.
+    pub(super) is_cramped: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,11 +179,36 @@ impl Log {
         self.segments.len() as u64 * self.segment_size
     }
 
+    /// The retained messages, consumed or not.
+    pub(super) fn live_bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.live.bytes).sum()
+    }
+
+    /// `None` on a disk so small that the working segments would take more than the backlogs.
+    pub(super) fn backlog_limit(&self, capacity: u64) -> Option<BacklogLimit> {
+        let segments = (capacity / self.segment_size).checked_sub(WORKING_SEGMENTS)?;
+        let overshoot = (capacity / OVERSHOOT_SHARE).min(MAX_OVERSHOOT);
+        let limit = || BacklogLimit { bytes: segments * self.segment_size - overshoot, overshoot };
+        (segments >= WORKING_SEGMENTS).then(limit)
+    }
+
+    /// The base of the first new segment that leaves the working segments too little room.
+    pub(super) fn cramped_from(&self, disks: Disks) -> Option<LogOffset> {
+        let spare = disks.comfortable_size()?.saturating_sub(self.bytes());
+        let new_segments = spare / self.segment_size + 1;
+        let active = self.segments.last()?.base;
+        Some(LogOffset(active.0.saturating_add(new_segments.saturating_mul(self.segment_size))))
+    }
+
     /// The segments that may be freed. The active one and the one before it are always kept.
     fn older(&self) -> impl Iterator<Item = &Segment> + Clone {
         let active = self.segments.last().map_or(0, |segment| segment.base.0);
         let before_active = active.saturating_sub(self.segment_size);
         self.segments.iter().take_while(move |segment| segment.base.0 < before_active)
+    }
+
+    fn is_sparse(&self, segment: &Segment) -> bool {
+        segment.live.bytes < self.segment_size / SPARSE_SHARE
     }
 
     fn dead(&self) -> impl Iterator<Item = &Segment> {
@@ -115,12 +221,15 @@ impl Log {
 
         // Files that the state no longer keeps are about to be deleted, so their bytes count as free.
         let about_to_be_freed = disks.log_bytes.saturating_sub(self.bytes());
-        let over_disk = disks.excess.saturating_sub(about_to_be_freed);
+        let over_high = disks.excess.saturating_sub(about_to_be_freed);
+        let over_working =
+            disks.comfortable_size().map_or(0, |size| self.bytes().saturating_sub(size));
+        let over_disk = over_high.max(over_working);
 
         let margin = (limit / MARGIN_SHARE).max(MIN_MARGIN_SEGMENTS * self.segment_size);
         let size_room = if over_size > 0 { margin.saturating_sub(over_size) } else { u64::MAX };
         let disk_room =
-            if over_disk > 0 { disks.room.saturating_add(about_to_be_freed) } else { u64::MAX };
+            if over_high > 0 { disks.room.saturating_add(about_to_be_freed) } else { u64::MAX };
 
         // The disks are the cause only if they need more space than the size limit frees anyway.
         let segments = |bytes: u64| bytes.div_ceil(self.segment_size);
@@ -129,7 +238,8 @@ impl Log {
 
         let bytes_to_free = over_size.max(over_disk);
         let room = size_room.min(disk_room);
-        (bytes_to_free > 0).then_some(Shortage { cause, bytes_to_free, room })
+        let is_cramped = over_working > 0;
+        (bytes_to_free > 0).then_some(Shortage { cause, bytes_to_free, room, is_cramped })
     }
 
     /// The base below which the segments that have long been dead can be released.
@@ -178,9 +288,8 @@ impl Log {
         // 2. A segment is compacted if it is sparse, or half dead with nothing left to evict.
         // Compaction takes seconds, so it does not delay an eviction while all sends are refused.
         let candidates = self.older().take(if self.allows_gaps { usize::MAX } else { 1 });
-        let is_sparse = |segment: &Segment| segment.live.bytes < self.segment_size / SPARSE_SHARE;
         let candidates = candidates.filter(|segment| !failed.contains(&segment.base));
-        let sparsest = candidates.filter(|segment| is_trimmed(segment) || is_sparse(segment));
+        let sparsest = candidates.filter(|segment| is_trimmed(segment) || self.is_sparse(segment));
         let sparsest = sparsest.min_by_key(|segment| segment.live.bytes);
         let gain = sparsest.map_or(0, |segment| self.gain(segment, cost_of(segment.base)));
         let eviction = oldest.and_then(|oldest| self.eviction_time(shortage.bytes_to_free, oldest));
@@ -222,7 +331,8 @@ mod tests {
 
     fn step(log: &Log, segments_to_free: u64, oldest: Option<u64>) -> Step {
         let bytes_to_free = segments_to_free * SIZE;
-        let shortage = Shortage { cause: EvictionCause::Disk, bytes_to_free, room: SIZE };
+        let shortage =
+            Shortage { cause: EvictionCause::Disk, bytes_to_free, room: SIZE, is_cramped: false };
         let cost_of =
             |base| log.segments.iter().find(|segment| segment.base == base).unwrap().live.bytes;
         log.next_step(shortage, oldest.map(Timestamp), cost_of, &BTreeSet::new())
@@ -243,12 +353,38 @@ mod tests {
     #[test]
     fn files_that_are_about_to_be_deleted_count_as_free() {
         let log = log(&[90; 6]);
-        let shortage =
-            |excess, files| log.shortage(0, Disks { excess, room: 7, log_bytes: files * SIZE });
+        let shortage = |excess, files| {
+            log.shortage(0, Disks { excess, room: 7, log_bytes: files * SIZE, ..Disks::default() })
+        };
         assert_eq!(shortage(2 * SIZE, 8), None);
 
-        let expected = Shortage { cause: EvictionCause::Disk, bytes_to_free: SIZE, room: SIZE + 7 };
+        let expected = Shortage {
+            cause: EvictionCause::Disk,
+            bytes_to_free: SIZE,
+            room: SIZE + 7,
+            is_cramped: false,
+        };
         assert_eq!(shortage(2 * SIZE, 7), Some(expected));
+    }
+
+    #[test]
+    fn a_lack_of_working_room_frees_space_but_leaves_small_backlogs_all_room() {
+        let disks = Disks { capacity: Some(8 * SIZE), working_room: 3 * SIZE, ..Disks::default() };
+        assert_eq!(log(&[90; 5]).shortage(0, disks), None);
+        let cramped_from = |log: Log| log.cramped_from(disks).map(|base| base.0 / SIZE);
+        assert_eq!([3, 5, 6].map(|len| cramped_from(log(&vec![90; len]))), [5, 5, 6].map(Some));
+
+        let shortage = log(&[90; 6]).shortage(0, disks).unwrap();
+        assert_eq!((shortage.bytes_to_free, shortage.room), (SIZE, u64::MAX));
+        assert!(shortage.is_cramped);
+    }
+
+    #[test]
+    fn backlogs_leave_three_whole_segments_unless_that_is_most_of_the_disk() {
+        let limit = |capacity| log(&[90]).backlog_limit(capacity).map(|limit| limit.bytes);
+        assert_eq!(limit(20 * SIZE + SIZE / 2), Some(17 * SIZE - MAX_OVERSHOOT));
+        assert_eq!(limit(6 * SIZE), Some(3 * SIZE - 6 * SIZE / 10));
+        assert_eq!([0, 6 * SIZE - 1].map(limit), [None, None]);
     }
 
     #[test]
@@ -257,7 +393,7 @@ mod tests {
         let began = Instant::now();
         let reported = [(0, 9), (1, 7), (3, 7), (4, 7), (9, 8)]
             .map(|(second, bytes)| sizes.as_reported(bytes, began + Duration::from_secs(second)));
-        assert_eq!(reported, [9, 9, 9, 7, 8]);
+        assert_eq!(reported, [9..=9, 7..=9, 7..=9, 7..=7, 7..=8]);
     }
 
     #[test]
@@ -285,6 +421,27 @@ mod tests {
         assert_eq!(step(&log(&[45, 30, 25, 90, 90]), 1, Some(20)), Step::Compact(second));
         assert_eq!(step(&log(&[95, 70, 90, 90, 90]), 1, Some(20)), Step::Evict(Timestamp(30)));
         assert_eq!(step(&log(&[95, 70, 90, 90, 90]), 1, None), Step::Refuse(Some(second)));
+    }
+
+    #[test]
+    fn the_compaction_of_a_backlog_goes_on_for_four_more_segments() {
+        let shortage =
+            Shortage { cause: EvictionCause::Size, bytes_to_free: SIZE, room: 0, is_cramped: true };
+        let to_free = |run: &mut CompactionRun, segments| {
+            let shortage = run.extend(&log(&vec![45; segments]), None)?;
+            Some((shortage.bytes_to_free / SIZE, shortage.cause))
+        };
+        let mut run = CompactionRun::default();
+        run.follow(&log(&[10; 12]), shortage, Step::Compact(LogOffset(0)));
+        assert_eq!(to_free(&mut run, 11), None, "a sparse segment");
+
+        run.follow(&log(&[45; 12]), shortage, Step::Compact(LogOffset(0)));
+        assert_eq!(to_free(&mut run, 11), Some((4, EvictionCause::Size)));
+        assert_eq!([7, 11].map(|segments| to_free(&mut run, segments)), [None, None]);
+
+        run.follow(&log(&[45; 12]), shortage, Step::Compact(LogOffset(0)));
+        run.follow(&log(&[45; 12]), shortage, Step::Refuse(None));
+        assert!(!run.is_active());
     }
 
     #[test]

@@ -12,7 +12,8 @@ use proto::ErrorChain;
 use proto::trace::trace_topic;
 use proto::{QueueOffset, Timestamp, Topic};
 use raft::LogOffset;
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::expire::{MAX_MESSAGES_PER_COMMAND, PROPOSAL_TIMEOUT, expire};
@@ -20,12 +21,14 @@ use super::holds::Hold;
 use super::limits::{Limits, TopicLimits};
 use super::orphans::Orphans;
 use super::queues::{Heads, Survey};
+use super::refusal::Scarcity;
+use super::relocate::Pace;
 use super::rules::{self, Rules};
-use super::space::{Disks, Log, RecentSizes, Shortage, Step};
+use super::space::{BacklogLimit, CompactionRun, Disks, Log, RecentSizes, Shortage, Step};
 use super::trim::{Trim, Trimmed};
 use super::{RetentionOps, pressure, refusal, relocate};
 use crate::machine::{
-    CheckTransactions, Command, ExpireTransactions, ExpiryBounds, ReleaseSegments, State,
+    CheckTransactions, Command, ExpireTransactions, ExpiryBounds, ReleaseSegments,
 };
 use crate::monitoring::EvictionCause;
 use crate::replica::refusals::Reasons;
@@ -42,8 +45,11 @@ const AFTER_CHANGE: Duration = Duration::from_millis(500);
 const PAUSE_PER_TOPIC: Duration = Duration::from_millis(1);
 /// Interval after a round that left work undone.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
-/// While there is a size limit, the log's growth is checked this often.
-const GROWTH_INTERVAL: Duration = Duration::from_millis(250);
+/// The log's growth is checked as if it grew this fast, but at most every [`GROWTH_INTERVAL`].
+const MAX_BYTES_PER_SECOND: f64 = 1e9;
+const GROWTH_INTERVAL: Duration = Duration::from_millis(10);
+/// Stands for a position that the log never reaches.
+const NEVER: LogOffset = LogOffset(u64::MAX);
 
 const MAX_TRANSACTIONS_PER_COMMAND: usize = 4096;
 
@@ -59,14 +65,15 @@ pub async fn run(ops: Arc<RetentionOps>) {
         orphans: Orphans::default(),
         sizes: RecentSizes::default(),
         failed_compactions: BTreeSet::new(),
+        compaction_run: CompactionRun::default(),
         is_evicting: false,
         is_exhausted: false,
+        is_stuck: false,
         is_paused: false,
-        has_size_limit: false,
+        measure_at: NEVER,
     };
     loop {
         changed.mark_unchanged();
-        let measured_end = task.ops.view.read(State::last_segment);
         let more = match task.round().await {
             Ok(more) => more,
             Err(error) => {
@@ -76,23 +83,11 @@ pub async fn run(ops: Arc<RetentionOps>) {
             }
         };
 
-        tokio::time::sleep(if more { BUSY_INTERVAL } else { AFTER_CHANGE }).await;
+        // A pause within a run of compactions would let other traffic in between them.
         if !more {
-            // A topic whose retention was shortened, or that fills its limit, is checked promptly.
-            let pause = PAUSE_PER_TOPIC.mul_f64(task.ops.view.topic_count() as f64);
-            let news = async {
-                tokio::time::sleep(pause).await;
-                tokio::select! {
-                    _ = changed.changed() => {}
-                    () = task.next_segment(measured_end), if task.has_size_limit => {}
-                    () = tokio::time::sleep(REFUSING_INTERVAL), if task.is_refusing() => {}
-                }
-            };
-            tokio::select! {
-                biased;
-                _ = timeout(INTERVAL, news) => {}
-                () = task.ops.replica.disk.shortage() => {}
-            }
+            task.wait_for_next_round(&mut changed).await;
+        } else if !task.compaction_run.is_active() {
+            sleep(BUSY_INTERVAL).await;
         }
     }
 }
@@ -105,13 +100,16 @@ struct Task {
     sizes: RecentSizes,
     /// The segments whose compaction has failed. They wait until nothing else is left to try.
     failed_compactions: BTreeSet<LogOffset>,
+    compaction_run: CompactionRun,
     /// Whether messages have been evicted in the present shortage.
     is_evicting: bool,
     /// Whether the present shortage has come to a point where nothing could be deleted.
     is_exhausted: bool,
+    /// Whether it has come to a point where no segment could be compacted either.
+    is_stuck: bool,
     is_paused: bool,
-    /// Whether the log or any topic has one.
-    has_size_limit: bool,
+    /// When the log's end passes this offset, a limit may have been reached.
+    measure_at: LogOffset,
 }
 
 /// The findings of a leader end with its term.
@@ -133,6 +131,41 @@ struct Round {
 }
 
 impl Task {
+    async fn wait_for_next_round(&self, topics_changed: &mut watch::Receiver<u64>) {
+        let pause = PAUSE_PER_TOPIC.mul_f64(self.ops.view.topic_count() as f64);
+
+        // A topic whose retention was shortened is checked promptly, and so is a remedy.
+        let news = async {
+            sleep(pause).await;
+            tokio::select! {
+                _ = topics_changed.changed() => {}
+                () = sleep(REFUSING_INTERVAL), if self.is_refusing() => {}
+            }
+        };
+        let regular = async {
+            sleep(AFTER_CHANGE).await;
+            tokio::select! {
+                biased;
+                _ = timeout(INTERVAL, news) => {}
+                () = self.ops.replica.disk.shortage() => {}
+            }
+        };
+
+        // A flood must be stopped before it has taken the room of the other topics.
+        tokio::select! {
+            () = regular => {}
+            () = self.log_reaches_measure(pause), if self.measure_at != NEVER => {}
+        }
+    }
+
+    async fn log_reaches_measure(&self, pause: Duration) {
+        sleep(pause.max(GROWTH_INTERVAL)).await;
+        while let Some(left) = self.measure_at.0.checked_sub(self.ops.replica.log_end().0) {
+            let earliest = Duration::from_secs_f64(left as f64 / MAX_BYTES_PER_SECOND);
+            sleep(earliest.clamp(GROWTH_INTERVAL, INTERVAL)).await;
+        }
+    }
+
     /// Runs one round. Returns whether work may be left.
     async fn round(&mut self) -> Result<bool, Error> {
         let round = self.begin_round().await;
@@ -144,18 +177,21 @@ impl Task {
 
         // 2. Compare the log with its limits, and stop the topics that must not grow.
         let log = Log::of(&self.ops.view);
-        let shortage = log.shortage(round.log_limit, self.disks());
-        let step = self.plan(&round, &log, shortage, &mut reasons).await?;
+        let disks = self.disks();
+        let shortage = log.shortage(round.log_limit, disks);
+        self.measure_at = self.measure_at.min(log.cramped_from(disks).unwrap_or(NEVER));
+        let backlog_limit = disks.capacity.and_then(|capacity| log.backlog_limit(capacity));
+        let step = self.plan(&round, &log, shortage, backlog_limit, &mut reasons).await?;
         self.ops.replica.refusals.set(reasons);
 
         // 3. Take one step, and measure again before the next.
-        if self.free_space(&round, &log, shortage.zip(step)).await? {
+        if self.free_space(&round, &log, step).await? {
             return Ok(true);
         }
 
         // 4. Clean up the oldest segments if they are nearly empty, and the topics that nobody owns.
         let mut more = trimmed?;
-        more |= relocate::relocate_oldest(&self.ops, shortage.is_some()).await?;
+        more |= relocate::relocate_oldest(&self.ops, shortage.is_some(), self.measure_at).await?;
         if !self.is_paused {
             more |= self.orphans.remove(&self.ops, &round.topics).await?;
         }
@@ -171,8 +207,12 @@ impl Task {
 
         let existing: HashSet<&Topic> = topics.iter().map(|limits| &limits.topic).collect();
         self.heads.retain(|topic, _| existing.contains(topic));
-        self.has_size_limit =
+
+        // Size limits are checked at each new segment.
+        let has_size_limit =
             settings.bytes > 0 || topics.iter().any(|limits| limits.retention.bytes > 0);
+        let next_segment = self.ops.view.read(|state| state.last_segment() + state.segment());
+        self.measure_at = if has_size_limit { next_segment } else { NEVER };
 
         // A pause lifts every limit except that of the disks.
         let view = &self.ops.view;
@@ -202,13 +242,6 @@ impl Task {
 
     fn is_refusing(&self) -> bool {
         !self.ops.replica.refusals.is_empty()
-    }
-
-    /// Resolves once the log has grown beyond the segment at `base`.
-    async fn next_segment(&self, base: LogOffset) {
-        while self.ops.view.read(State::last_segment) == base {
-            tokio::time::sleep(GROWTH_INTERVAL).await;
-        }
     }
 
     /// Applies the limits of each topic. Returns whether more may be left to delete.
@@ -329,83 +362,92 @@ impl Task {
 
     fn disks(&mut self) -> Disks {
         let replica = &self.ops.replica;
-        let log_bytes = self.sizes.as_reported(replica.log_bytes(), Instant::now());
-        Disks { excess: replica.disk.excess(), room: replica.disk.room(), log_bytes }
+        let disk = &replica.disk;
+        let sizes = self.sizes.as_reported(replica.log_bytes(), Instant::now());
+        let (least, most) = sizes.into_inner();
+        let room = disk.room();
+
+        // The reports do not say how large the log was, so they only bound this node's own figure.
+        let within_reports =
+            |own: u64| own.clamp(room.saturating_add(least), room.saturating_add(most));
+        Disks {
+            excess: disk.excess(),
+            room,
+            // Otherwise one shortage would be evicted for twice.
+            log_bytes: most,
+            capacity: disk.log_capacity().map(within_reports),
+            working_room: disk.working_room(disk.space()),
+        }
     }
 
-    /// Chooses the step against a shortage, and adds the topics that it stops to `reasons`.
+    /// Chooses the step against a shortage, and adds the topics that must not grow to `reasons`.
     async fn plan(
         &mut self,
         round: &Round,
         log: &Log,
         shortage: Option<Shortage>,
+        backlog_limit: Option<BacklogLimit>,
         reasons: &mut Reasons,
-    ) -> Result<Option<Step>, Error> {
+    ) -> Result<Option<(Shortage, Step)>, Error> {
         let ops = Arc::clone(&self.ops);
-        self.is_evicting &= shortage.is_some();
+        let to_free = self.compaction_run.extend(log, shortage);
+        self.is_evicting &= to_free.is_some();
         self.is_exhausted &= shortage.is_some();
+        self.is_stuck &= shortage.is_some();
         let is_full = ops.replica.disk.is_full();
-        if shortage.is_none() && !is_full {
+
+        // 1. All retained messages are an upper bound of the backlogs, and need no survey.
+        let exceeds_limit = |bytes| backlog_limit.is_some_and(|limit| bytes > limit.bytes);
+        if to_free.is_none() && !is_full && !exceeds_limit(log.live_bytes()) {
+            self.measure_again(backlog_limit, log.live_bytes());
             return Ok(None);
         }
 
-        // Each topic with its backlog on the disk, largest first.
-        let mut surveys = Vec::with_capacity(round.topics.len());
-        for limits in &round.topics {
-            let heads = self.heads.entry(limits.topic.clone()).or_default();
-            let survey = Survey::of(&ops.view, limits, heads).await?;
-            let backlog = survey.backlog_of(ops.view.retained_of(&limits.topic).bytes);
-            surveys.push((limits, survey, backlog));
-        }
-        surveys.sort_by_key(|(.., backlog)| std::cmp::Reverse(*backlog));
+        let backlogs = ops.survey_backlogs(&round.topics, &mut self.heads).await?;
+        let staying = backlogs.iter().filter(|backlog| !backlog.is_tiered);
+        let backlog_bytes = staying.map(|backlog| backlog.bytes).sum();
+        self.measure_again(backlog_limit, backlog_bytes);
 
-        let oldest = surveys.iter().filter_map(|(_, survey, _)| survey.oldest_removable).min();
+        // 2. Choose what to free.
+        let oldest = backlogs.iter().filter_map(|backlog| backlog.survey.oldest_removable).min();
         let cost_of = |base| ops.view.read(|state| state.relocation_bytes(base));
-        let step = shortage
-            .map(|shortage| log.next_step(shortage, oldest, cost_of, &self.failed_compactions));
+        let next_step = |to_free| log.next_step(to_free, oldest, cost_of, &self.failed_compactions);
+        let step = to_free.map(|to_free| (to_free, next_step(to_free)));
+        if let Some((to_free, step)) = step {
+            self.compaction_run.follow(log, to_free, step);
+        }
 
-        // Other topics' evictions go on beside a refusal, which therefore lasts to the shortage's end.
-        self.is_exhausted |= matches!(step, Some(Step::Refuse(_)));
-        if !self.is_exhausted && !is_full {
+        // 3. Other topics' evictions go on beside a refusal, so it lasts to the shortage's end.
+        let needed_step = shortage.and(step).map(|(_, step)| step);
+        self.is_exhausted |= matches!(needed_step, Some(Step::Refuse(_)));
+        self.is_stuck |= needed_step == Some(Step::Refuse(None));
+        let exhausted = shortage.filter(|_| self.is_exhausted);
+        let is_cramped = shortage.is_some_and(|shortage| shortage.is_cramped);
+        let is_crowded = exceeds_limit(backlog_bytes) || self.is_stuck && is_cramped;
+        if exhausted.is_none() && !is_crowded && !is_full {
             return Ok(step);
         }
 
-        let limit = match shortage {
-            Some(Shortage { cause: EvictionCause::Size, .. }) if !is_full => {
-                refusal::log_limit(round.rules.settings.bytes)
-            }
-            Some(_) | None => ops.replica.disk_shortage(),
+        // 4. On a disk, `log.disk_full` stops the backlogs of less than a segment.
+        let segment_size = log.segment_size;
+        let room = exhausted.map_or(u64::MAX, |shortage| shortage.room);
+        let is_size = exhausted.is_some_and(|shortage| shortage.cause == EvictionCause::Size);
+        let (limit, room) = if is_size && !is_full {
+            (refusal::log_limit(round.rules.settings.bytes), room)
+        } else {
+            (ops.replica.disk_shortage(), room.max(segment_size))
         };
-        let room =
-            shortage.filter(|_| self.is_exhausted).map_or(u64::MAX, |shortage| shortage.room);
-
-        // Giving up a backlog of less than a segment frees nothing, so the largest is named instead.
-        let mut cause: Arc<str> = limit.as_str().into();
-        for (rank, (limits, survey, backlog)) in surveys.iter().enumerate() {
-            let is_large = *backlog >= log.segment_size;
-            let is_largest = rank == 0 && (is_large || !is_full);
-            let exceeds_room = *backlog > room && (is_large || !is_full);
-            let is_refused = limits.may_be_refused() && (exceeds_room || is_full && is_largest);
-            if !is_refused && !is_largest {
-                continue;
-            }
-
-            let mut reason = Arc::clone(&cause);
-            if is_large || is_largest {
-                let heads = self.heads.entry(limits.topic.clone()).or_default();
-                let backlog = ops.describe_backlog(limits, survey, heads).await?;
-                reason = format!("{limit}; {backlog}").into();
-            }
-            if is_largest && ops.may_name_others() {
-                cause = Arc::clone(&reason);
-            }
-            if is_refused {
-                reasons.by_topic.entry(limits.topic.clone()).or_insert(reason);
-            }
-        }
-        reasons.full_disk = is_full.then_some(cause);
+        let scarcity = Scarcity { limit, room, is_crowded, is_full, segment_size };
+        ops.refuse(&backlogs, scarcity, &mut self.heads, reasons).await?;
 
         Ok(step)
+    }
+
+    /// Has the next round begin before backlogs of this size can pass their limit.
+    fn measure_again(&mut self, limit: Option<BacklogLimit>, backlog_bytes: u64) {
+        let Some(limit) = limit else { return };
+        let offset = self.ops.replica.log_end().0.saturating_add(limit.safe_growth(backlog_bytes));
+        self.measure_at = self.measure_at.min(LogOffset(offset));
     }
 
     /// Takes a step against a shortage, or without one releases old dead segments. Returns whether it
@@ -438,7 +480,9 @@ impl Task {
             },
             Some((_, Step::Release(below))) => self.release(below).await.map(|()| true),
             Some((_, Step::Compact(base) | Step::Refuse(Some(base)))) => {
-                let moved = relocate::compact(&self.ops, base).await;
+                let pace =
+                    Pace { until: self.measure_at, is_dense: self.compaction_run.is_active() };
+                let moved = relocate::compact(&self.ops, base, pace).await;
                 if !matches!(moved, Ok(1..)) {
                     self.failed_compactions.insert(base);
                 }
