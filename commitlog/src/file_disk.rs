@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, fadvise, fallocate, fdatasync, flock};
+use rustix::fs::{
+    Advice, FallocateFlags, FlockOperation, fadvise, fallocate, fdatasync, flock, fstatvfs,
+};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev};
 
 use crate::disk::{DirLock, Disk, DiskFile};
@@ -178,6 +180,13 @@ impl DiskFile for RealFile {
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
+        // An attempt that cannot succeed would take every free byte while it lasts.
+        let disk = fstatvfs(&self.file)?;
+        let missing = len.saturating_sub(self.file.metadata()?.len());
+        if disk.f_blocks > 0 && disk.f_bfree.saturating_mul(disk.f_frsize) < missing {
+            return Err(Errno::NOSPC.into());
+        }
+
         loop {
             return match fallocate(&self.file, FallocateFlags::empty(), 0, len) {
                 Ok(()) => Ok(()),
