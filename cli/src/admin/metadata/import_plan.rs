@@ -98,7 +98,8 @@ impl Plan {
     fn create_topic(&mut self, spec: TopicSpec) -> Result<()> {
         let name = format!("topic {}", spec.topic);
         if spec.retention_ms.or(spec.retention_bytes).is_some() {
-            let limit = retention::describe(spec.retention_ms(), spec.retention_bytes());
+            let limit =
+                retention::describe(&spec.topic, spec.retention_ms(), spec.retention_bytes());
             self.limits.push(format!("{name}: {limit}"));
         }
         if spec.expires_unread() {

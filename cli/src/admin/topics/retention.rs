@@ -35,8 +35,10 @@ pub(crate) fn in_words(ms: u64) -> String {
 }
 
 /// Describes a topic's limits.
-pub(crate) fn describe(ms: u64, bytes: u64) -> String {
+pub(crate) fn describe(topic: &str, ms: u64, bytes: u64) -> String {
+    let is_dead_letters = topic.parse::<proto::Topic>().is_ok_and(|topic| topic.is_dead_letters());
     let time = match ms {
+        0 if is_dead_letters => "the brokers' log.dead_letter_retention_time".to_owned(),
         0 => "the brokers' log.retention_time".to_owned(),
         FOREVER => "ever".to_owned(),
         ms => in_words(ms),
@@ -184,9 +186,13 @@ mod tests {
 
     #[test]
     fn limits_are_spelled_out() {
-        assert_eq!(describe(1500, 0), "messages are kept for 1500 milliseconds");
-        assert_eq!(describe(3_600_000, 0), "messages are kept for 1 hour");
-        assert_eq!(describe(FOREVER, 9), "messages are kept for ever, up to 9 B on each broker");
+        assert!(describe("%DLQ%g", 0, 0).ends_with("log.dead_letter_retention_time"));
+        assert_eq!(describe("t", 1500, 0), "messages are kept for 1500 milliseconds");
+        assert_eq!(describe("t", 3_600_000, 0), "messages are kept for 1 hour");
+        assert_eq!(
+            describe("t", FOREVER, 9),
+            "messages are kept for ever, up to 9 B on each broker"
+        );
         let letters = describe_setting("log.dead_letter_retention_time", Some("72m"));
         assert_eq!(letters.unwrap(), "consumed and redriven dead letters are kept for 72 minutes");
         assert_eq!(describe_setting("max_delay", Some("72m")), None);

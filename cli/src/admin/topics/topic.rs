@@ -181,7 +181,11 @@ impl Update {
         if change.retention_ms.or(change.retention_bytes).is_some() {
             let before = retention_of(old);
             let ms = change.retention_ms.unwrap_or(before.ms);
-            limits.push(retention::describe(ms, change.retention_bytes.unwrap_or(before.bytes)));
+            limits.push(retention::describe(
+                &change.topic,
+                ms,
+                change.retention_bytes.unwrap_or(before.bytes),
+            ));
             request.ms = Some(ms);
             request.bytes = change.retention_bytes;
         }
@@ -447,7 +451,7 @@ impl Status {
             }));
         }
         let kept = retention_of(response.topic.as_ref());
-        let line = retention::describe(kept.ms, kept.bytes);
+        let line = retention::describe(self.topic.as_str(), kept.ms, kept.bytes);
         let topic = response.topic.as_ref().map(as_json);
         let counts = queue_counts::list(session, self.topic.as_str()).await?;
         let mut json =
