@@ -29,6 +29,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A topic whose consumers keep up needs the two newest segments, and one that awaits its removal.
 pub(crate) const WORKING_SEGMENTS: u64 = 3;
+/// A disk of fewer segments cannot keep those beside a backlog, the spare and the snapshot reserve.
+const MIN_SEGMENTS: u64 = 10;
 /// Eviction for the working segments frees at most one part in this many of a disk.
 const MAX_WORKING_SHARE: u64 = 8;
 
@@ -336,6 +338,13 @@ impl Disk {
         }
         if self.eviction.lock().high == 100 {
             text += "; log.disk_high is 100, so no message is deleted before its retention time";
+        }
+        if space.total / MIN_SEGMENTS < self.settings.segment_size {
+            text += &format!(
+                "; the disk is too small for a log.segment_size of {}, and should have {}",
+                display_size(self.settings.segment_size),
+                display_size(MIN_SEGMENTS * self.settings.segment_size),
+            );
         }
         if log_bytes < space.used() / 2 {
             text += &format!(

@@ -9,6 +9,7 @@ use proto::Topic;
 use raft::LogOffset;
 use tracing::{info, warn};
 
+use super::disk::{WORKING_SEGMENTS, rounded_size};
 use super::{Error, Replica};
 use crate::machine::State;
 
@@ -71,12 +72,25 @@ impl Replica {
         }
 
         let explained = self.refusals.reasons.read().full_disk.clone();
-        Err(Error::NoSpace(explained.unwrap_or_else(|| self.disk_shortage().into())))
+        let unexplained = || self.disk.describe_shortage(self.log_bytes()).into();
+        Err(Error::NoSpace(explained.unwrap_or_else(unexplained)))
     }
 
     /// Says which disk limit is reached, and whether the log is the cause.
     pub(crate) fn disk_shortage(&self) -> String {
-        self.disk.describe_shortage(self.log_bytes())
+        let log_bytes = self.log_bytes();
+        let mut text = self.disk.describe_shortage(log_bytes);
+
+        let (kept, segment) =
+            self.view.read(|state| (state.kept_segments().len(), state.segment()));
+        let dead = log_bytes.saturating_sub(kept as u64 * segment);
+        if dead > WORKING_SEGMENTS * segment {
+            text += &format!(
+                "; {} are about to be freed, which waits for a running snapshot transfer or backup",
+                rounded_size(dead)
+            );
+        }
+        text
     }
 
     /// The end of this replica's log.

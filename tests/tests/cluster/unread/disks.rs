@@ -71,6 +71,32 @@ async fn a_backlog_that_fills_the_disk_is_refused_and_stays_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root to mount file systems"]
+async fn a_spare_segment_that_does_not_fit_never_fills_the_disk() {
+    let plan = Cluster::of(1).set("log.segment_size", "256MiB");
+    let cluster = plan.lay_out().await;
+    let mount = Mount::new(500 * MIB);
+    mount.serve(cluster.nodes[0].directory());
+    cluster.heal();
+    let orders = Traffic::new(&cluster, "orders", 64).await;
+    cluster.nodes[0].says(0, "cannot preallocate a spare segment").await;
+
+    let least_free = async {
+        let mut least = u64::MAX;
+        for _ in 0..500 {
+            let disk = rustix::fs::statvfs(mount.path()).expect("a file system");
+            least = least.min(disk.f_bavail * disk.f_frsize);
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        least
+    };
+    let (least_free, ()) = tokio::join!(least_free, orders.send(200));
+    assert!(least_free > 100 * MIB, "{least_free}");
+    cluster.finish().await;
+    drop(mount);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root to mount file systems"]
 async fn a_disk_that_other_files_fill_names_the_setting_and_apaches_ratio_helps() {
     let (cluster, mount) = on_disk_of(280).await;
     let orders = Traffic::new(&cluster, "orders", 64).await;

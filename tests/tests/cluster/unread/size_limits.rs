@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tests::Cluster;
+use proto::remoting::Frame;
+use serde_json::json;
+use tests::cluster::CATCH_UP;
 use tests::consumer::INVISIBLE;
+use tests::{Cluster, eventually};
 
 use super::steps::{
     assert_names, commands_in, run_confirmed, stored, until_refusal_is, until_stored,
@@ -93,6 +96,47 @@ async fn a_waiting_receive_call_holds_no_message_that_its_filter_rejects() {
         }
         () = is_evicted => {}
     }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscribed_pull_consumer_holds_only_from_its_first_match_on() {
+    let cluster = Cluster::of(1).set("log.retention_grace", "0s").start().await;
+    let orders = Traffic::new(&cluster, "orders", BODY).await;
+    admin(&cluster, &format!("updateTopic -t orders --retentionBytes {TOPIC_LIMIT}")).await;
+    orders.register("lite").await;
+    orders.send(12).await;
+
+    // A reader that only looks into the consumer group proves nothing about its application.
+    let mut connection = orders.connect().await;
+    let look = remoting::pull(0).with("consumerGroup", "lite").with("subscription", "rare");
+    connection.call(look).await;
+    until_refusal_is(&cluster, "orders", true).await;
+    orders.assert_all_stored().await;
+
+    let member = json!({
+        "groupName": "lite",
+        "consumeType": "CONSUME_ACTIVELY",
+        "messageModel": "CLUSTERING",
+        "subscriptionDataSet": [{ "topic": "orders", "subString": "rare", "subVersion": 5 }],
+    });
+    let heartbeat = json!({ "clientID": "lite-1", "consumerDataSet": [member] });
+    connection.ok(Frame::new(34).with_body(heartbeat.to_string())).await;
+    until_refusal_is(&cluster, "orders", false).await;
+    until_stored(&cluster, "orders", |count| count == 9).await;
+
+    // The match stays, and with it all that follow.
+    connection.ok(remoting::send("orders", "wanted").with("i", "TAGS\u{1}rare")).await;
+    let mut following = 0;
+    eventually("the topic is refused", CATCH_UP, async || {
+        let refusal = orders.refusal().await;
+        following += u64::from(refusal.is_none());
+        refusal.ok_or_else(|| "it is stored".to_owned())
+    })
+    .await;
+    until_stored(&cluster, "orders", |count| count == 1 + following).await;
+    let progress = admin(&cluster, "consumerProgress -g lite").await;
+    assert_eq!(progress["expired_unread"], json!([]));
     cluster.finish().await;
 }
 

@@ -134,8 +134,12 @@ impl Broker {
                 dead_letters: dead_letters.clone(),
             },
         ));
-        let retention =
-            Arc::new(RetentionOps::new(replica.clone(), messages.clone(), clients.clone()));
+        let retention = Arc::new(RetentionOps::new(
+            replica.clone(),
+            messages.clone(),
+            clients.clone(),
+            pull.clone(),
+        ));
         let queries = Arc::new(QueryOps {
             replica: replica.clone(),
             view: view.clone(),

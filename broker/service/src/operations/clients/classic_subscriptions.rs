@@ -32,6 +32,15 @@ impl ClassicClients {
         connections.iter().any(|member| member.consumer().consume_type == "CONSUME_PASSIVELY")
     }
 
+    /// Whether none of the members that subscribe to a topic is a push consumer, or broadcasts.
+    pub(crate) fn has_only_pull_consumers(&self, group: &str, topic: &str) -> bool {
+        let members = self.members(group);
+        let mut subscribers = members.iter().filter(|member| member.subscription(topic).is_some());
+        subscribers.all(|member| {
+            member.consumer().consume_type == "CONSUME_ACTIVELY" && !broadcasts(member.consumer())
+        })
+    }
+
     /// Whether a member's heartbeat has a subscription to a topic; `None` without a heartbeat.
     pub(crate) fn is_subscribed(
         &self,

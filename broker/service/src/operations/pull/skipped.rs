@@ -1,17 +1,18 @@
-//! Finds the messages that a classic consumer has skipped without a commit, so that a hand-over does
-//! not wait for them. `handover/skipped.rs` keeps the result.
+//! Finds the messages that a classic consumer skips without a commit, so that neither a hand-over nor
+//! retention waits for them. `handover/skipped.rs` and `retention/rejected.rs` keep the results.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use proto::ErrorChain;
-use proto::{ConsumerGroup, Queue, QueueOffset};
+use proto::{ConsumerGroup, Filter, Queue, QueueOffset, TagFilter, Topic};
 
 use super::PullOps;
 use super::output::Format;
 use super::scan::Found;
 use crate::operations::messages::Pull;
-use crate::replica::{Error, RESPONSE_BYTES};
+use crate::replica::{Error, RESPONSE_BYTES, SubscriptionKey};
 
 /// How long one pull searches. The next one continues the search.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,6 +62,51 @@ impl PullOps {
 
         run.end = probe.offset.min(pull.offset);
         self.handover.put_skipped_run(probe.group, queue, run);
+    }
+
+    /// The consumer groups of a topic whose members are all pull consumers with the same filter.
+    pub(crate) fn pull_filters(&self, topic: &Topic) -> Vec<(ConsumerGroup, Filter)> {
+        let classic = &self.clients.classic;
+        let filter_of = |group: String| {
+            let expression = classic.subscription(&group, topic.as_str())?.filter;
+            let filter = self.clients.filters.filter(expression.as_ref()).ok()?;
+            if filter == Filter::Tags(TagFilter::ALL) {
+                return None;
+            }
+
+            let key = SubscriptionKey { group: group.parse().ok()?, topic: topic.clone() };
+            let is_agreed = classic.has_only_pull_consumers(&group, topic.as_str())
+                && classic.filters_of(&group, topic.as_str()).len() == 1
+                && !self.rollouts.may_have_filters(&key);
+            is_agreed.then_some((key.group, filter))
+        };
+        classic.groups_of(topic.as_str()).into_iter().filter_map(filter_of).collect()
+    }
+
+    /// The first of these offsets whose message matches, or the one at which the search has ended.
+    pub(crate) async fn first_match(
+        self: &Arc<Self>,
+        group: &ConsumerGroup,
+        queue: Queue,
+        filter: &Filter,
+        offsets: Range<QueueOffset>,
+        deadline: Instant,
+    ) -> QueueOffset {
+        let mut probe = Pull {
+            client: None,
+            group: group.clone(),
+            topic: queue.topic,
+            queue: queue.id,
+            offset: offsets.start,
+            filter: filter.clone(),
+            batch: 1,
+            wait_until: Instant::now(),
+            deadline,
+        };
+        if let Err(error) = self.skip_filtered(&mut probe, offsets.end).await {
+            tracing::debug!(topic = %probe.topic, error = %ErrorChain(&error), "failed to find rejected messages; the next round retries");
+        }
+        probe.offset
     }
 
     /// Advances the probe until a message matches its filter, or until it has reached `end`.

@@ -18,14 +18,21 @@ pub(crate) struct Eviction {
 impl Eviction {
     /// Counts the messages below an offset of a queue. Call it before they are deleted.
     pub(crate) fn of(ops: &RetentionOps, topic: &Topic, queue: QueueId, end: QueueOffset) -> Self {
+        let rejected = ops.rejected.of(topic);
         ops.view.read(|state| {
             let held =
                 state.topic(topic).and_then(|known| known.offsets(queue)).unwrap_or_default();
             let end = end.min(held.end);
-            Eviction {
-                messages: state.held_below(topic, queue, end),
-                unread: state.awaited_below(topic, queue, end),
+            let mut unread = state.awaited_below(topic, queue, end);
+            if let Some(rejected) = &rejected {
+                let waiters = rejected.waiters(state, topic, queue);
+                let still_waits = |group: &ConsumerGroup| {
+                    waiters.iter().any(|waiter| waiter.group == *group && waiter.from < end)
+                };
+                unread.retain(|group, _| still_waits(group));
             }
+
+            Eviction { messages: state.held_below(topic, queue, end), unread }
         })
     }
 

@@ -73,7 +73,7 @@ impl RetentionOps {
 
         queues::visit(&self.view, topic, |state, queue, held| {
             queued += held.end.0 - held.start.0;
-            for waiter in state.waiters(topic, queue) {
+            for waiter in limits.protection.waiters(state, topic, queue) {
                 if waiter.from >= held.end || !limits.protection.protects(&waiter) {
                     continue;
                 }

@@ -144,6 +144,7 @@ impl Limits {
             let protection = Protection {
                 expires_unread: settings.expires_unread || is_own,
                 expiring_groups: Arc::clone(&expiring_groups),
+                rejected: None,
             };
 
             let retention =

@@ -22,6 +22,7 @@ pub(crate) mod protection;
 mod purge;
 mod queues;
 mod refusal;
+mod rejected;
 mod relocate;
 pub(crate) mod rules;
 mod space;
@@ -34,6 +35,7 @@ pub use holds::Hold;
 
 use crate::operations::clients::ClientOps;
 use crate::operations::messages::MessageOps;
+use crate::operations::pull::PullOps;
 use crate::replica::{Replica, View};
 
 #[derive(Debug)]
@@ -42,6 +44,8 @@ pub struct RetentionOps {
     messages: Arc<MessageOps>,
     view: View,
     clients: Arc<ClientOps>,
+    pull: Arc<PullOps>,
+    rejected: rejected::RejectedByTopic,
     dense_segment: relocate::DenseSegment,
     holds: holds::Holds,
     sightings: activity::Sightings,
@@ -52,12 +56,15 @@ impl RetentionOps {
         replica: Arc<Replica>,
         messages: Arc<MessageOps>,
         clients: Arc<ClientOps>,
+        pull: Arc<PullOps>,
     ) -> Self {
         Self {
             view: replica.view.clone(),
             replica,
             messages,
             clients,
+            pull,
+            rejected: rejected::RejectedByTopic::default(),
             dense_segment: relocate::DenseSegment::default(),
             holds: holds::Holds::default(),
             sightings: activity::Sightings::default(),

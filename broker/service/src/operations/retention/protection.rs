@@ -7,6 +7,7 @@ use proto::admin::TopicOptions;
 use proto::trace::trace_topic;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 
+use super::rejected::Rejected;
 use crate::machine::{State, Waiter};
 use crate::store;
 
@@ -19,6 +20,8 @@ pub(crate) struct Protection {
     pub(super) expires_unread: bool,
     /// The consumer groups that have it.
     pub(super) expiring_groups: Arc<HashSet<ConsumerGroup>>,
+    /// The messages that pull consumers do not want, although their offsets are before them.
+    pub(super) rejected: Option<Arc<Rejected>>,
 }
 
 impl Protection {
@@ -34,7 +37,18 @@ impl Protection {
             catalog.options_of_group(group).is_some_and(|options| options.expire_unread)
         });
 
-        Self { expires_unread: expires_all_unread || is_own, expiring_groups: Arc::new(groups) }
+        Self {
+            expires_unread: expires_all_unread || is_own,
+            expiring_groups: Arc::new(groups),
+            rejected: None,
+        }
+    }
+
+    pub(super) fn waiters(&self, state: &State, topic: &Topic, queue: QueueId) -> Vec<Waiter> {
+        match &self.rejected {
+            Some(rejected) => rejected.waiters(state, topic, queue),
+            None => state.waiters(topic, queue),
+        }
     }
 
     pub(super) fn protects(&self, waiter: &Waiter) -> bool {
@@ -48,7 +62,11 @@ impl Protection {
 
     /// The messages below this offset may expire once their time is over.
     pub(crate) fn expiry_end(&self, state: &State, topic: &Topic, queue: QueueId) -> QueueOffset {
-        if self.expires_unread { ALL } else { self.first_awaited(&state.waiters(topic, queue)) }
+        if self.expires_unread {
+            ALL
+        } else {
+            self.first_awaited(&self.waiters(state, topic, queue))
+        }
     }
 
     /// The messages below this offset may be deleted early: traces, and those that are consumed.
@@ -62,7 +80,7 @@ impl Protection {
             return Ok(ALL);
         }
 
-        let waiters = state.waiters(topic, queue);
+        let waiters = self.waiters(state, topic, queue);
         if !waiters.is_empty() {
             return Ok(self.first_awaited(&waiters));
         }
@@ -114,7 +132,7 @@ mod tests {
         let mut script = Script::with_messages(5);
         script.execute(commit(0, 1));
         let expiring_groups = Arc::new(HashSet::from([group()]));
-        let given_up = Protection { expires_unread: false, expiring_groups };
+        let given_up = Protection { expiring_groups, ..Protection::default() };
         assert_eq!(ends(&given_up, &script), (ALL, ALL));
 
         commit_other(&mut script, 3);

@@ -37,6 +37,8 @@ pub(super) struct Scarcity {
     pub(super) room: u64,
     /// Whether only the working segments are left.
     pub(super) is_crowded: bool,
+    /// Whether they are being used up faster than evictions and offloads free space.
+    pub(super) is_overrun: bool,
     /// Whether all sends are refused.
     pub(super) is_full: bool,
     pub(super) segment_size: u64,
@@ -78,7 +80,7 @@ impl RetentionOps {
         heads: &mut HashMap<Topic, Heads>,
         reasons: &mut Reasons,
     ) -> Result<(), Error> {
-        let Scarcity { limit, room, is_crowded, is_full, segment_size } = scarcity;
+        let Scarcity { limit, room, is_crowded, is_overrun, is_full, segment_size } = scarcity;
 
         // Giving up a backlog of less than a segment frees nothing, so the largest is named instead.
         let mut cause: Arc<str> = limit.as_str().into();
@@ -86,7 +88,7 @@ impl RetentionOps {
             let is_large = *bytes >= segment_size;
             let is_largest = rank == 0 && (is_large || !is_full);
             let exceeds_room = *bytes > room;
-            let crowds_others = is_crowded && is_large && !is_tiered;
+            let crowds_others = is_large && (is_overrun || is_crowded && !is_tiered);
             let is_refused =
                 limits.may_be_refused() && (exceeds_room || crowds_others || is_full && is_largest);
             if !is_refused && !is_largest {
@@ -96,7 +98,11 @@ impl RetentionOps {
             let mut reason = Arc::clone(&cause);
             if is_large || is_largest {
                 let heads = heads.entry(limits.topic.clone()).or_default();
-                let backlog = self.describe_backlog(limits, survey, heads).await?;
+                let backlog = if *is_tiered {
+                    describe_offload(&limits.topic)
+                } else {
+                    self.describe_backlog(limits, survey, heads).await?
+                };
                 reason = format!("{limit}; {backlog}").into();
             }
             if is_largest && self.may_name_others() {
@@ -159,6 +165,13 @@ pub(super) fn topic_limit(limits: &TopicLimits) -> String {
 
 pub(super) fn log_limit(bytes: u64) -> String {
     format!("the log has reached its size limit of {} (log.retention_bytes)", display_size(bytes))
+}
+
+fn describe_offload(topic: &Topic) -> String {
+    format!(
+        "topic {topic} waits until its messages are offloaded, which loses none; if that lasts, \
+         `mqadmin tierStatus` shows why"
+    )
 }
 
 fn describe_hold(hold: &Hold) -> String {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::try_join_all;
 use parking_lot::Mutex;
 use raft::LogOffset;
 use tracing::info;
@@ -29,8 +30,10 @@ const COMMAND_REFERENCES: usize = 2048;
 const MAX_COLLECTED: usize = 262_144;
 /// Rate limit of relocation, which leaves capacity for sends.
 const BYTES_PER_SECOND: u64 = 32 << 20;
-/// A dense relocation lets others write one part in this many of its own bytes between its commands.
+/// A dense relocation lets others write one part in this many of its own bytes.
 const DENSE_SHARE: u64 = 8;
+/// For that it has up to this many commands in flight.
+const MAX_DENSE_COMMANDS: usize = 32;
 const DENSE_INTERVAL: Duration = Duration::from_millis(2);
 
 const _: () = assert!(COMMAND_REFERENCES <= Relocate::MAX_MESSAGES);
@@ -100,10 +103,9 @@ async fn relocate_found(
     scan: Scan,
 ) -> Result<u64, Error> {
     let expected = ops.view.read(|state| state.segment_refs(base)).references;
-    let mut batch = RelocationBatch::default();
+    let mut mover = Mover::new(ops, pace.is_dense);
     let mut cursor = ReferenceCursor::BEGIN;
     let mut found = 0;
-    let mut moved = 0;
 
     // All references to the segment are old, so the scan can stop once they are found.
     while cursor != ReferenceCursor::Done && found < expected {
@@ -111,20 +113,17 @@ async fn relocate_found(
         let (locations, next) = step.map_err(|failure| error::store(&failure))?;
         found += locations.len() as u64;
         for location in locations {
-            if batch.is_full_with(&location) {
-                moved += std::mem::take(&mut batch).propose(ops, pace.is_dense).await?;
-                if moved > 0 && ops.replica.log_end() >= pace.until {
-                    return Ok(moved);
-                }
+            let has_proposed = mover.add(location).await?;
+            if has_proposed && mover.moved > 0 && ops.replica.log_end() >= pace.until {
+                return Ok(mover.moved);
             }
-            batch.add(location);
         }
 
         cursor = next;
         tokio::task::yield_now().await;
     }
 
-    Ok(moved + batch.propose(ops, pace.is_dense).await?)
+    mover.finish().await
 }
 
 /// The segment that a scan last found too full to relocate, with its number of references then.
@@ -159,15 +158,11 @@ async fn relocate_repeated(ops: &Arc<RetentionOps>, over_limit: bool) -> Result<
 
     // The references to a message must share a command, so that it is written once.
     locations.sort_by_key(|location| location.position);
-    let mut batch = RelocationBatch::default();
-    let mut moved = 0;
+    let mut mover = Mover::new(ops, false);
     for location in locations {
-        if batch.is_full_with(&location) {
-            moved += std::mem::take(&mut batch).propose(ops, false).await?;
-        }
-        batch.add(location);
+        mover.add(location).await?;
     }
-    moved += batch.propose(ops, false).await?;
+    let moved = mover.finish().await?;
 
     info!(segment = base.0, messages = moved, "messages relocated");
     Ok(moved > 0)
@@ -203,6 +198,76 @@ async fn collect_if_sparse(
     Ok(Some(locations))
 }
 
+/// Proposes messages in commands, at the rate limit.
+struct Mover<'a> {
+    ops: &'a Arc<RetentionOps>,
+    is_dense: bool,
+    /// The commands that are proposed together.
+    width: usize,
+    full: Vec<RelocationBatch>,
+    open: RelocationBatch,
+    /// The references that have moved.
+    moved: u64,
+}
+
+impl<'a> Mover<'a> {
+    fn new(ops: &'a Arc<RetentionOps>, is_dense: bool) -> Self {
+        let open = RelocationBatch::default();
+        Self { ops, is_dense, width: 1, full: Vec::new(), open, moved: 0 }
+    }
+
+    /// Returns whether it has proposed the earlier messages.
+    async fn add(&mut self, location: MessageLocation) -> Result<bool, Error> {
+        if self.open.is_full_with(&location) {
+            self.full.push(std::mem::take(&mut self.open));
+        }
+        self.open.add(location);
+
+        let is_due = self.full.len() >= self.width;
+        if is_due {
+            self.propose().await?;
+        }
+        Ok(is_due)
+    }
+
+    async fn finish(mut self) -> Result<u64, Error> {
+        if self.open.references > 0 {
+            self.full.push(std::mem::take(&mut self.open));
+        }
+        if !self.full.is_empty() {
+            self.propose().await?;
+        }
+        Ok(self.moved)
+    }
+
+    async fn propose(&mut self) -> Result<(), Error> {
+        let replica = &self.ops.replica;
+        let batches = std::mem::take(&mut self.full);
+        let bytes: u64 = batches.iter().map(|batch| batch.bytes).sum();
+        let share = Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND as f64);
+        let next_turn = Instant::now() + share;
+        let diluted_at = replica.log_end() + (bytes + bytes / DENSE_SHARE);
+
+        let moved = try_join_all(batches.into_iter().map(|batch| batch.propose(self.ops))).await?;
+        self.moved += moved.into_iter().sum::<u64>();
+
+        // A dense relocation speeds up with the sends: first by shorter pauses, then by more commands.
+        if self.is_dense && replica.log_end() >= diluted_at {
+            self.width = MAX_DENSE_COMMANDS.min(2 * self.width);
+        }
+        let is_diluted = async {
+            while replica.log_end() < diluted_at {
+                tokio::time::sleep(DENSE_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = tokio::time::sleep_until(next_turn.into()) => {}
+            () = is_diluted, if self.is_dense => {}
+        }
+        Ok(())
+    }
+}
+
 /// The messages of one command.
 #[derive(Debug, Default)]
 struct RelocationBatch {
@@ -228,15 +293,8 @@ impl RelocationBatch {
         self.references += 1;
     }
 
-    /// Proposes the batch, and waits for its share of the rate. Returns how many references moved.
-    async fn propose(self, ops: &Arc<RetentionOps>, is_dense: bool) -> Result<u64, Error> {
-        if self.references == 0 {
-            return Ok(0);
-        }
-        let started = Instant::now();
-        let bytes = self.bytes;
-        let diluted_at = ops.replica.log_end() + (bytes + bytes / DENSE_SHARE);
-
+    /// Proposes the batch. Returns how many references moved.
+    async fn propose(self, ops: &Arc<RetentionOps>) -> Result<u64, Error> {
         let messages = self.messages.into_iter().map(|((from, len), all)| {
             let references = all.into_iter().map(|lying| lying.reference).collect();
             let bytes = if ops.view.is_lost(from) {
@@ -248,22 +306,10 @@ impl RelocationBatch {
         });
         let messages = messages.collect::<Result<Vec<_>, Error>>()?;
         let carry = Command::Relocate(Relocate { messages });
-        let moved = match ops.replica.propose(&carry, started + PROPOSAL_TIMEOUT).await? {
-            Outcome::Carried { references, .. } => references,
+        match ops.replica.propose(&carry, Instant::now() + PROPOSAL_TIMEOUT).await? {
+            Outcome::Carried { references, .. } => Ok(references.into()),
             other => unexpected(&other),
-        };
-
-        let share = Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND as f64);
-        let is_diluted = async {
-            while ops.replica.log_end() < diluted_at {
-                tokio::time::sleep(DENSE_INTERVAL).await;
-            }
-        };
-        tokio::select! {
-            () = tokio::time::sleep_until((started + share).into()) => {}
-            () = is_diluted, if is_dense => {}
         }
-        Ok(moved.into())
     }
 }
 

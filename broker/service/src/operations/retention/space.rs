@@ -52,7 +52,13 @@ impl CompactionRun {
         self.target = self.target.filter(|(target, _)| *target < log.bytes());
         let Some((target, cause)) = self.target else { return shortage };
 
-        let nothing = Shortage { cause, bytes_to_free: 0, room: u64::MAX, is_cramped: false };
+        let nothing = Shortage {
+            cause,
+            bytes_to_free: 0,
+            room: u64::MAX,
+            is_cramped: false,
+            is_overrun: false,
+        };
         let shortage = shortage.unwrap_or(nothing);
         Some(Shortage {
             bytes_to_free: shortage.bytes_to_free.max(log.bytes() - target),
@@ -140,6 +146,8 @@ pub(super) struct Shortage {
     pub(super) room: u64,
     /// Whether the disks have no room for the working segments.
     pub(super) is_cramped: bool,
+    /// Whether the log has begun a further segment since, because freeing has not kept up.
+    pub(super) is_overrun: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -239,7 +247,14 @@ impl Log {
         let bytes_to_free = over_size.max(over_disk);
         let room = size_room.min(disk_room);
         let is_cramped = over_working > 0;
-        (bytes_to_free > 0).then_some(Shortage { cause, bytes_to_free, room, is_cramped })
+        let is_overrun = over_working > self.segment_size;
+        (bytes_to_free > 0).then_some(Shortage {
+            cause,
+            bytes_to_free,
+            room,
+            is_cramped,
+            is_overrun,
+        })
     }
 
     /// The base below which the segments that have long been dead can be released.
@@ -331,8 +346,13 @@ mod tests {
 
     fn step(log: &Log, segments_to_free: u64, oldest: Option<u64>) -> Step {
         let bytes_to_free = segments_to_free * SIZE;
-        let shortage =
-            Shortage { cause: EvictionCause::Disk, bytes_to_free, room: SIZE, is_cramped: false };
+        let shortage = Shortage {
+            cause: EvictionCause::Disk,
+            bytes_to_free,
+            room: SIZE,
+            is_cramped: false,
+            is_overrun: false,
+        };
         let cost_of =
             |base| log.segments.iter().find(|segment| segment.base == base).unwrap().live.bytes;
         log.next_step(shortage, oldest.map(Timestamp), cost_of, &BTreeSet::new())
@@ -363,6 +383,7 @@ mod tests {
             bytes_to_free: SIZE,
             room: SIZE + 7,
             is_cramped: false,
+            is_overrun: false,
         };
         assert_eq!(shortage(2 * SIZE, 7), Some(expected));
     }
@@ -425,8 +446,13 @@ mod tests {
 
     #[test]
     fn the_compaction_of_a_backlog_goes_on_for_four_more_segments() {
-        let shortage =
-            Shortage { cause: EvictionCause::Size, bytes_to_free: SIZE, room: 0, is_cramped: true };
+        let shortage = Shortage {
+            cause: EvictionCause::Size,
+            bytes_to_free: SIZE,
+            room: 0,
+            is_cramped: true,
+            is_overrun: false,
+        };
         let to_free = |run: &mut CompactionRun, segments| {
             let shortage = run.extend(&log(&vec![45; segments]), None)?;
             Some((shortage.bytes_to_free / SIZE, shortage.cause))

@@ -117,6 +117,7 @@ impl Drop for Task {
     fn drop(&mut self) {
         self.ops.replica.refusals.set(Reasons::default());
         self.ops.holds.set(BTreeMap::new());
+        self.ops.rejected.clear();
     }
 }
 
@@ -168,7 +169,8 @@ impl Task {
 
     /// Runs one round. Returns whether work may be left.
     async fn round(&mut self) -> Result<bool, Error> {
-        let round = self.begin_round().await;
+        let mut round = self.begin_round().await;
+        self.ops.find_rejected(&mut round.topics).await?;
 
         // 1. Delete what has expired or exceeds its topic's limit, so that no more is evicted than
         // necessary. The refusals below must be decided even if a full log takes no command.
@@ -424,7 +426,8 @@ impl Task {
         let exhausted = shortage.filter(|_| self.is_exhausted);
         let is_cramped = shortage.is_some_and(|shortage| shortage.is_cramped);
         let is_crowded = exceeds_limit(backlog_bytes) || self.is_stuck && is_cramped;
-        if exhausted.is_none() && !is_crowded && !is_full {
+        let is_overrun = shortage.is_some_and(|shortage| shortage.is_overrun);
+        if exhausted.is_none() && !is_crowded && !is_overrun && !is_full {
             return Ok(step);
         }
 
@@ -437,7 +440,7 @@ impl Task {
         } else {
             (ops.replica.disk_shortage(), room.max(segment_size))
         };
-        let scarcity = Scarcity { limit, room, is_crowded, is_full, segment_size };
+        let scarcity = Scarcity { limit, room, is_crowded, is_overrun, is_full, segment_size };
         ops.refuse(&backlogs, scarcity, &mut self.heads, reasons).await?;
 
         Ok(step)
