@@ -49,7 +49,7 @@ pub use moments::commands;
 pub use needs::Need;
 pub use preflight::missing;
 pub use proofs::proofs;
-pub use scenario::{BACKLOG_LIMIT, PREFIX as SCENARIO, RETENTION, Scenario, play};
+pub use scenario::{BACKLOG_SETTINGS, PREFIX as SCENARIO, RETENTION, Scenario, play};
 pub use schedule::{Schedule, Step};
 
 pub(crate) use transfer::transfer_to;

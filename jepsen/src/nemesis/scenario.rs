@@ -20,7 +20,7 @@ use super::{Class, Tools};
 use crate::history::Observation;
 use scene::Scene;
 
-pub use backlog::BACKLOG_LIMIT;
+pub use backlog::BACKLOG_SETTINGS;
 pub use filler::RETENTION;
 
 /// The prefix of scenario names in `--nemesis`.

@@ -26,7 +26,7 @@ use crate::db::{Cluster, ClusterConfig, Memory};
 use crate::generator::DUE_WITHIN;
 use crate::history::{Call, Key, Limits, MinCoverage, Observation, Plan, Workload};
 use crate::nemesis::{
-    self, ActiveDelays, BACKLOG_LIMIT, Class, ClockFiles, EffectCounters, Need, RETENTION,
+    self, ActiveDelays, BACKLOG_SETTINGS, Class, ClockFiles, EffectCounters, Need, RETENTION,
     Scenario, ScenarioQueries, Schedule, Step, Target, Tools,
 };
 use crate::net::{Rules, Switch};
@@ -254,7 +254,8 @@ impl Session<'_> {
                 !self.cuts_log()?,
                 "scenario:backlog cannot run beside one that evicts messages"
             );
-            settings.push((BACKLOG_LIMIT.0.to_owned(), BACKLOG_LIMIT.1.to_owned()));
+            settings
+                .extend(BACKLOG_SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
         if self.options.workloads()?.contains(&Workload::Acl) {
             settings.push(("auth.mode".to_owned(), "enforce".to_owned()));

@@ -17,8 +17,9 @@ use crate::history::Message;
 use crate::nemesis::Class;
 
 /// Dead segments are released at once only above this limit. It holds the backlog and the clients'
-/// messages, so none of their sends is refused.
-pub const BACKLOG_LIMIT: (&str, &str) = ("log.retention_bytes", "90MiB");
+/// messages, so none of their sends is refused. The traffic must expire without a grace period.
+pub const BACKLOG_SETTINGS: [(&str, &str); 2] =
+    [("log.retention_bytes", "90MiB"), ("log.retention_grace", "0s")];
 const BACKLOG: &str = "backlog";
 const TRAFFIC: &str = "short-lived";
 /// It stores a position in the backlog, and never consumes.
