@@ -59,12 +59,14 @@ pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
     let enabled = !form.has("disabled");
     let fifo = form.has("fifo");
     let max_attempts = form.required::<std::num::NonZeroU32>("max_attempts")?.get();
+    let ignore_order = form.optional("ignore_order")?;
     let expire_unread = unread::chosen(form)?;
     let mut change = GroupSpec {
         group: name.clone(),
         enabled: (enabled == before.disabled).then_some(enabled),
         fifo: Some(fifo),
         max_attempts: Some(max_attempts),
+        ignore_order,
         expire_unread,
         ..Default::default()
     };
@@ -81,9 +83,15 @@ pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
         create_only: !form.has("edit"),
         ..Default::default()
     };
+    let order = match (fifo, ignore_order) {
+        (true, _) => "FIFO",
+        (false, Some(true)) => tr("concurrent"),
+        (false, None) if form.has("edit") && !before.fifo => tr("unchanged"),
+        (false, _) => tr("FIFO topics in order"),
+    };
     let plan = Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
         .leading_to(page)
-        .detail("Delivery order", if fifo { "FIFO" } else { tr("concurrent") })
+        .detail("Delivery order", order)
         .detail("Maximum attempts", max_attempts)
         .detail("Retry backoff", backoff)
         .detail("Delivery", if enabled { tr("enabled") } else { tr("disabled") });

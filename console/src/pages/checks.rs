@@ -25,8 +25,6 @@ const CERTIFICATE_WARNING_MS: u64 = 21 * 86_400_000;
 const REPLICA_BEHIND_BYTES: u64 = 256 << 20;
 /// The threshold of the `TierUploadLag` alert.
 const UPLOAD_LAG_SECONDS: u64 = 300;
-/// Maximum consumer groups that are named for reading a FIFO topic without order.
-const MAX_UNORDERED_GROUPS: usize = 5;
 /// The summary of a check that has no data.
 pub(super) const UNKNOWN: &str = "–";
 
@@ -155,15 +153,6 @@ pub(super) fn consumers(
             ),
             "/clients",
         ));
-    }
-    let unordered =
-        groups.iter().filter_map(|group| Some((group.name, group.unordered_topics.first()?)));
-    for (group, topic) in unordered.take(MAX_UNORDERED_GROUPS) {
-        let finding = text(
-            "**{0} reads the FIFO topic {1} without order.** To keep the order, run `mqadmin updateSubGroup -g {0} -o true`.",
-            &[&group, &topic],
-        );
-        lag.findings.push((Level::Warning, finding, "/groups"));
     }
     if pending > 0 {
         letters.report(

@@ -9,8 +9,8 @@ use proto::{
     ConsumerGroup,
     acl::Actions,
     admin::{
-        BrowseMessagesRequest, Connection, GroupConfig, GroupProgressRequest, GroupStats,
-        LimitedKind, ListConnectionsRequest, ListGroupsRequest, ListInFlightRequest,
+        BrowseMessagesRequest, Connection, GroupConfig, GroupProgressRequest, GroupSpec,
+        GroupStats, LimitedKind, ListConnectionsRequest, ListGroupsRequest, ListInFlightRequest,
         ListSpecsRequest, QueueProgress, TrafficSample,
     },
     clock::wall_now,
@@ -90,7 +90,7 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
     let mut request = stats::of_groups();
     request.group = name.clone();
     request.with_history = true;
-    let (measured, listed, progress, in_flight, mut connected, handovers, quotas, expires_unread) = join!(
+    let (measured, listed, progress, in_flight, mut connected, handovers, quotas, spec) = join!(
         api.stats(request),
         api.read(ListGroupsRequest {}),
         api.read(GroupProgressRequest { group: name.clone(), topic: String::new() }),
@@ -103,7 +103,7 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         api.read(ListConnectionsRequest {}),
         Handovers::of_group(api, &name),
         Quotas::read(api),
-        expires_unread(api, &name),
+        spec(api, &name),
     );
     connected.connections.retain(|client| clients::is_member(client, &name));
     let client_row = |client: &Connection| clients::row(client, &quotas);
@@ -142,7 +142,8 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         obstacles,
         handovers => handovers.to_value(),
         quota,
-        expires_unread,
+        expires_unread => spec.expire_unread(),
+        ignores_order => spec.ignore_order(),
         expired_unread => holds::expired_unread(&measured.groups),
         holds,
         rollouts => rollouts(&measured.groups),
@@ -157,11 +158,11 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
     ctx.render("group.html", page)
 }
 
-/// False if it is unknown.
-async fn expires_unread(api: &Api, group: &str) -> bool {
+/// Empty if it is unknown.
+async fn spec(api: &Api, group: &str) -> GroupSpec {
     let request = ListSpecsRequest { group: group.to_owned(), ..Default::default() };
     let (listed, _) = api.read_optional(&Permission::group(group, Actions::GET), request).await;
-    listed.groups.iter().any(|spec| spec.group == group && spec.expire_unread())
+    listed.groups.into_iter().find(|spec| spec.group == group).unwrap_or_default()
 }
 
 /// The messages that wait for the end of a rollout, by topic.

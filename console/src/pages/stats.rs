@@ -27,8 +27,6 @@ pub(super) struct GroupTotals<'a> {
     pub(super) dead_letters: u64,
     pub(super) pending: u64,
     pub(super) last_dead_letter_ms: u64,
-    /// The FIFO topics that it reads without being ordered.
-    pub(super) unordered_topics: BTreeSet<&'a str>,
 }
 
 pub(super) fn by_group(parts: &[GroupStats]) -> BTreeMap<&str, GroupTotals<'_>> {
@@ -42,7 +40,6 @@ pub(super) fn by_group(parts: &[GroupStats]) -> BTreeMap<&str, GroupTotals<'_>> 
             sum.in_flight += topic.in_flight;
             sum.age_ms = sum.age_ms.max(topic.age_ms);
         }
-        sum.unordered_topics.extend(part.unordered_fifo_topics.iter().map(String::as_str));
         sum.dead_letters += part.dead_letters;
         sum.pending += part.pending_dead_letters;
         sum.last_dead_letter_ms = sum.last_dead_letter_ms.max(part.last_dead_letter_ms);
@@ -59,7 +56,6 @@ impl GroupTotals<'_> {
         context! {
             name => self.name,
             topics => self.topics.iter().copied().collect::<Value>(),
-            unordered_topics => self.unordered_topics.iter().copied().collect::<Value>(),
             lag => self.lag,
             in_flight => self.in_flight,
             age => (self.lag > 0).then_some(self.age_ms),

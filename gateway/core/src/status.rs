@@ -5,6 +5,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 pub mod batch;
+pub mod refusals;
 pub mod remoting;
 pub mod verification;
 

@@ -26,7 +26,7 @@ const HOLD_MS: Range<u64> = 200..3_000;
 pub(super) async fn create(mqadmin: &Mqadmin<'_>) -> Result<()> {
     for line in [
         format!("updateTopic -t {LEDGER} -b {FIRST} -w 2 -o true --dedupKey id"),
-        format!("updateTopic -t {EVENTS} -b {FIRST} -w 2 --dedupKey id"),
+        format!("updateTopic -t {EVENTS} -b {FIRST} -w 2 --dedupKey id --dedupSpread true"),
         format!("updateSubGroup -g {LEDGER}-ordered -o true"),
     ] {
         mqadmin.apply(Action::Create, &line).await?;

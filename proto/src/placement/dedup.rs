@@ -161,6 +161,18 @@ impl Deduplication {
     pub fn rule(&self) -> Option<DedupRule<'_>> {
         DedupRule::parse(&self.key).ok()
     }
+
+    /// Whether a known key with other content gets an error. Under `id`, such a message is new.
+    pub fn refuses_conflicts(&self) -> bool {
+        self.refuse_conflicts
+            .unwrap_or_else(|| self.rule().is_some_and(|rule| rule != DedupRule::Id))
+    }
+
+    /// The same in a broker group, whose replicas must agree on the default.
+    pub fn refuses_conflicts_at(&self, feature_level: u32) -> bool {
+        const REFUSES_BY_DEFAULT: u32 = 12;
+        self.refuse_conflicts() || (feature_level >= REFUSES_BY_DEFAULT && self.refuses_conflicts())
+    }
 }
 
 impl TopicKeys {
@@ -169,6 +181,11 @@ impl TopicKeys {
         self.deduplication.as_ref().is_some_and(|settings| !settings.keeps_queue)
             && self.placement.as_ref().is_some_and(|placement| placement.queues.len() > 1)
     }
+
+    /// The value of `dedup_spread`. Up to 0.1.5, topics spread their sends without recording it.
+    pub fn has_spread(&self) -> bool {
+        self.spreads_sends() || self.deduplication.as_ref().is_some_and(|settings| settings.spread)
+    }
 }
 
 impl TopicSpec {
@@ -176,7 +193,7 @@ impl TopicSpec {
     pub fn names_deduplication(&self) -> bool {
         self.dedup_key.is_some()
             || self.dedup_window_ms.or(self.dedup_max_keys).is_some()
-            || self.dedup_refuse_conflicts.is_some()
+            || self.dedup_refuse_conflicts.or(self.dedup_spread).is_some()
     }
 }
 

@@ -22,6 +22,7 @@ pub fn group_change(old: Option<&GroupSpec>, new: &GroupSpec) -> GroupSpec {
     change.retries_disabled = changed(before.retries_disabled, new.retries_disabled);
     change.notify_disabled = changed(before.notify_disabled, new.notify_disabled);
     change.expire_unread = changed(before.expire_unread, new.expire_unread);
+    change.ignore_order = changed(before.ignore_order, new.ignore_order);
     change.request_modes = table_change(&before.request_modes, &new.request_modes);
     change.attributes = table_change(&before.attributes, &new.attributes);
     change

@@ -38,9 +38,10 @@ pub fn topic_settings(spec: &TopicSpec) -> Settings {
         settings.insert("dedup_key".into(), spec.dedup_key().to_owned());
         settings.insert("dedup_window".into(), format_duration(spec.dedup_window_ms()));
         settings.insert("dedup_max_keys".into(), spec.dedup_max_keys().to_string());
+        settings.insert("dedup_refuse_conflicts".into(), spec.dedup_refuse_conflicts().to_string());
     }
-    if spec.dedup_refuse_conflicts() {
-        settings.insert("dedup_refuse_conflicts".into(), true.to_string());
+    if spec.dedup_spread() {
+        settings.insert("dedup_spread".into(), true.to_string());
     }
     for (name, value) in &spec.attributes {
         settings.insert(format!("attributes.{name}"), value.clone());
@@ -81,7 +82,7 @@ fn host_settings(host: &TopicHost) -> [(&'static str, Option<String>); 13] {
 pub fn group_settings(spec: &GroupSpec) -> Settings {
     let plain = [
         ("enabled", spec.enabled().to_string()),
-        ("ordered", spec.fifo().to_string()),
+        ("ordered", spec.order().to_string()),
         ("retries", spec.max_attempts().saturating_sub(1).to_string()),
         ("backoff", spec.backoff.as_ref().map(backoff_text).unwrap_or_default()),
         ("broadcast", (!spec.broadcast_disabled()).to_string()),

@@ -132,6 +132,7 @@ impl StoredGroup {
             retries_disabled: Some(options.retries_disabled),
             notify_disabled: Some(options.notify_disabled),
             expire_unread: Some(options.expire_unread),
+            ignore_order: Some(options.ignore_order),
             informational: Some(options.informational.clone()),
             request_modes: request_modes(options),
             attributes: attributes.values.clone(),
@@ -193,11 +194,14 @@ impl StoredGroup {
 
     fn change_options(&mut self, change: &GroupSpec, version: u64) -> Result<(), InvalidSpec> {
         let options = &mut self.options;
+        // It comes with every change of the order, and most consumer groups need no options.
+        let ignore_order = change.ignore_order.filter(|given| *given != options.ignore_order);
         for (stored, given) in [
             (&mut options.broadcast_disabled, change.broadcast_disabled),
             (&mut options.retries_disabled, change.retries_disabled),
             (&mut options.notify_disabled, change.notify_disabled),
             (&mut options.expire_unread, change.expire_unread),
+            (&mut options.ignore_order, ignore_order),
         ] {
             if let Some(given) = given {
                 *stored = given;

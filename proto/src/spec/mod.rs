@@ -17,6 +17,7 @@ mod differences;
 mod group;
 mod hosts;
 mod listing;
+mod order;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -27,6 +28,7 @@ pub use self::{
     differences::{differences, group_settings, topic_settings},
     group::{DEFAULT_ATTEMPTS, DEFAULT_BACKOFF_MS, InvalidSpec, POP, PULL, StoredGroup},
     listing::Catalog,
+    order::Order,
     topic::{StoredTopic, attribute_changes, changed_attributes, explicit, validate_topic},
     values::{FOREVER, format_duration, permission_word, type_names},
 };

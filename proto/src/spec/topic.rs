@@ -92,6 +92,7 @@ impl StoredTopic {
             retention_bytes: Some(self.info.retention_bytes),
             attributes: self.attributes.clone().unwrap_or_default().values,
             dedup_refuse_conflicts: Some(dedup.refuses_conflicts()),
+            dedup_spread: Some(self.keys().is_some_and(TopicKeys::has_spread)),
             dedup_key: Some(dedup.key),
             dedup_window_ms: Some(dedup.window_ms),
             dedup_max_keys: Some(dedup.max_keys),

@@ -230,8 +230,8 @@ pub enum Error {
     #[error("topic {topic} deduplicates by {key}, which the message does not have")]
     NoDedupKey { topic: Topic, key: String },
     #[error(
-        "message {message_id} was not stored: topic {topic} knows its key with other content, and \
-         has dedup_refuse_conflicts set"
+        "message {message_id} was not stored: topic {topic} knows its key with other content. Give \
+         each event a key of its own, or set dedup_refuse_conflicts to false to drop such messages"
     )]
     KeyConflict { topic: Topic, message_id: String },
     #[error(

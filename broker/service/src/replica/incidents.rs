@@ -1,6 +1,5 @@
 //! The recent requests that a guard, a quota or a missing permission has kept from their messages.
-//! Diagnoses read them, and they bound the rate of the guards' log lines. Reading a FIFO topic
-//! without order is an incident too.
+//! Diagnoses read them, and they bound the rate of the guards' log lines.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -16,8 +15,6 @@ use crate::monitoring::guards::Guard;
 const INCIDENT_TIMEOUT: Duration = Duration::from_secs(45);
 /// An incident that goes on is logged once in this interval.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
-/// The same for a consumer group that is not ordered, which its owner may have chosen.
-const UNORDERED_LOG_INTERVAL: Duration = Duration::from_hours(1);
 /// Maximum log lines of all consumer groups in one [`LOG_INTERVAL`].
 const MAX_LINES: usize = 1000;
 /// Maximum consumer groups with incidents of one cause, and incidents of each. Further ones are
@@ -30,19 +27,6 @@ pub(crate) enum Cause {
     Guard(Guard),
     Quota,
     MissingPermission,
-    /// The consumer group receives from a FIFO topic, and is not ordered.
-    UnorderedGroup,
-}
-
-impl Cause {
-    /// `None` if its incidents are not logged.
-    fn log_interval(self) -> Option<Duration> {
-        match self {
-            Self::Guard(_) => Some(LOG_INTERVAL),
-            Self::UnorderedGroup => Some(UNORDERED_LOG_INTERVAL),
-            Self::Quota | Self::MissingPermission => None,
-        }
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -132,7 +116,7 @@ impl Table {
         reason: String,
         now: Instant,
     ) -> Option<u64> {
-        let log_interval = incident.cause.log_interval();
+        let is_logged = matches!(incident.cause, Cause::Guard(_));
         let by_group = self.by_cause.entry(incident.cause).or_default();
         if by_group.len() >= MAX_GROUPS && !by_group.contains_key(group) {
             return None;
@@ -154,7 +138,7 @@ impl Table {
             self.lines_since = Some(now);
             self.lines = 0;
         }
-        let is_due = log_interval.is_some_and(|interval| is_over(seen.logged, interval));
+        let is_due = is_logged && is_over(seen.logged, LOG_INTERVAL);
         if !is_due || self.lines >= MAX_LINES {
             seen.suppressed += 1;
             return None;

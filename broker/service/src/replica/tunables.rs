@@ -41,6 +41,8 @@ pub struct Tunables {
     pub auto_create_queues: u32,
     /// Whether followers serve pulls.
     pub follower_reads: bool,
+    /// Maximum messages in the response to a classic pull.
+    pub max_pull_messages: usize,
     /// Validation rules for messages.
     pub rules: Rules,
     /// The schedule of transaction checks.
@@ -59,6 +61,7 @@ pub(crate) fn tunables(config: &Config) -> Tunables {
         auto_create_topics: config.auto_create_topics,
         auto_create_queues: config.auto_create_queues,
         follower_reads: config.read.mode == Reads::Follower,
+        max_pull_messages: config.classic.max_pull_messages,
         rules: Rules { max_delay: config.max_delay, ..Rules::default() },
         timers_per_second: config.limits.timers_per_second,
         invisible_min: config.limits.invisible_min,

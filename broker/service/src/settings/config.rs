@@ -86,8 +86,8 @@ gateway_core::declare_settings! {
             "The delay of each level, for classic producers and the retries of classic consumers. Units:\ns, m, h and d. Set it on every replica.";
         max_message_size: usize = "4MiB" => parse_size,
             "Maximum size of a classic producer's body as sent, or of all bodies of a batch. The log holds\nmessages of up to 15 MiB, if log.segment_size is above 16 MiB. Set it on every replica.";
-        max_pull_messages: usize = "32" => parse::pull_batch,
-            "Maximum messages in the response to a classic pull; at most 1024. Set it on every replica.";
+        max_pull_messages: usize = "1024" => parse::pull_batch,
+            "Maximum messages in the response to a classic pull; at most 1024.";
         default_request_mode: RequestMode = "PULL" => parse::request_mode,
             "PULL or POP: how classic push consumers with clientRebalance=false read, unless setConsumeMode chose. Set it on every replica.";
     }
@@ -288,6 +288,7 @@ pub(super) const LIVE: &[&str] = &[
     "auto_create_queues",
     "max_delay",
     "read.mode",
+    "remoting.max_pull_messages",
     "log.retention_time",
     "log.dead_letter_retention_time",
     "log.retention_bytes",

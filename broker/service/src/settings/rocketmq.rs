@@ -43,6 +43,7 @@ const KEYS: &[(&str, Equivalent)] = &[
     ("minInSyncReplicas", Absent(ALWAYS_MAJORITY)),
     ("enableControllerMode", Absent(NO_CONTROLLER)),
     ("controllerAddr", Absent(NO_CONTROLLER)),
+    ("maxTransferCountOnMessageInMemory", Key("remoting.max_pull_messages")),
     ("autoCreateTopicEnable", Key("auto_create_topics")),
     ("defaultTopicQueueNums", Key("auto_create_queues")),
     ("autoCreateSubscriptionGroup", Absent("consumer groups are created on first use")),

@@ -25,9 +25,18 @@ use crate::{
 const NAME_SERVERS_ADVICE: &str = "put the list into each broker's settings too. Take a removed \
     NameServer out of the clients' lists and stop it: its routes are no longer updated";
 
-/// Also accepts RocketMQ's name for the list of NameServers, whose values are the same.
+/// RocketMQ's keys for the live settings whose values are written the same way.
+const ROCKETMQ_KEYS: [(&str, &str); 5] = [
+    ("namesrvAddr", NAME_SERVERS),
+    ("autoCreateTopicEnable", "auto_create_topics"),
+    ("defaultTopicQueueNums", "auto_create_queues"),
+    ("maxTransferCountOnMessageInMemory", "remoting.max_pull_messages"),
+    ("transactionCheckMax", "transaction.check_max"),
+];
+
 fn our_key(key: String) -> String {
-    if key.eq_ignore_ascii_case("namesrvAddr") { NAME_SERVERS.to_owned() } else { key }
+    let known = ROCKETMQ_KEYS.into_iter().find(|(theirs, _)| key.eq_ignore_ascii_case(theirs));
+    known.map_or(key, |(_, ours)| ours.to_owned())
 }
 
 #[derive(Debug, Args)]

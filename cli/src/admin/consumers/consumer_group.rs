@@ -11,7 +11,7 @@ use proto::{
         QueueProgress, RetryBackoff, change_request::Change,
     },
     lite::AllGroupAttributes,
-    spec::attribute_changes,
+    spec::{Order, attribute_changes},
 };
 use serde_json::{Value, json};
 
@@ -40,9 +40,10 @@ pub(crate) struct Update {
     /// Only in the cluster of this broker, given by name or address.
     #[arg(short = 'b', long = "brokerAddr")]
     broker: Option<String>,
-    /// Whether the group consumes in order.
-    #[arg(short = 'o', long = "consumeMessageOrderly", action = ArgAction::Set)]
-    orderly: Option<bool>,
+    /// true: consume all topics in order. auto: only FIFO topics. false: none [default for a new
+    /// group: auto].
+    #[arg(short = 'o', long = "consumeMessageOrderly", value_name = "ORDERLY")]
+    order: Option<Order>,
     /// Maximum retries before a message becomes a dead letter [default: 16].
     #[arg(short = 'r', long = "retryMaxTimes")]
     retries: Option<u32>,
@@ -83,6 +84,7 @@ impl Update {
             "done": done,
             "group": spec.group,
             "fifo": spec.fifo(),
+            "ignore_order": spec.ignore_order(),
             "enabled": spec.enabled(),
             "expire_unread": spec.expire_unread(),
             "max_attempts": spec.max_attempts(),
@@ -95,7 +97,12 @@ impl Update {
         let order = match attributes.base.bind_topic {
             Some(topic) if attributes.wildcard.is_some() => format!("all lite topics of {topic}"),
             Some(topic) => format!("the lite topics of {topic}"),
-            None => if spec.fifo() { "in order" } else { "concurrently" }.to_owned(),
+            None => match spec.order() {
+                Order::Always => "in order",
+                Order::ByTopic => "FIFO topics in order and others concurrently",
+                Order::Never => "concurrently",
+            }
+            .to_owned(),
         };
         let attempts = spec.max_attempts();
         let text =
@@ -123,11 +130,14 @@ impl Update {
             group: self.group.to_string(),
             enabled: self.enabled,
             // A new group gets stored settings, which tell it from one that a consumer created on use.
-            fifo: self.orderly.or(is_new.then_some(false)),
+            fifo: is_new.then_some(false),
             max_attempts: self.retries.map(|retries| retries.saturating_add(1)),
             expire_unread: self.expire_unread,
             ..Default::default()
         };
+        if let Some(order) = self.order {
+            change.set_order(order);
+        }
         if let Some(json) = &self.retry_policy {
             let policy = change.backoff.insert(RetryBackoff::default());
             (policy.steps_ms, policy.exponential) = backoff::parse(json)?;
@@ -315,7 +325,7 @@ mod tests {
     fn a_change_has_only_what_is_given() {
         let mut expected = GroupSpec { group: "g".to_owned(), ..Default::default() };
         assert_eq!(update("-g g -m true").change(false).unwrap(), expected);
-        expected.fifo = Some(false);
+        expected.set_order(Order::Never);
         expected.max_attempts = Some(5);
         assert_eq!(update("-g g -o false -r 4").change(false).unwrap(), expected);
     }

@@ -1,4 +1,4 @@
-//! The options of consumer groups: `expire_unread`, and those that only classic clients use.
+//! The options of consumer groups: `expire_unread`, `ignore_order`, and those that only classic clients use.
 
 use proto::{
     ConsumerGroup,
@@ -29,8 +29,12 @@ pub(crate) fn add_to_json(options: &GroupOptions, settings: &mut Value) {
             settings[key] = false.into();
         }
     }
-    if options.expire_unread {
-        settings["expire_unread"] = true.into();
+    for (key, is_set) in
+        [("expire_unread", options.expire_unread), ("ignore_order", options.ignore_order)]
+    {
+        if is_set {
+            settings[key] = true.into();
+        }
     }
     for (key, topics) in
         [("pop_topics", &options.pop_topics), ("pull_topics", &options.pull_topics)]

@@ -102,14 +102,12 @@ impl Progress {
             json["lag_by_priority"] = json!(by_priority);
         }
         let rollouts = rollouts::list(parts, self.topic.as_ref());
-        let unordered = unordered_fifo_topics(parts, self.topic.as_ref());
         let expired = expired_unread(parts, self.topic.as_ref());
         if stats.is_ok() {
             json["expired_unread"] = expired
                 .iter()
                 .map(|(topic, messages)| json!({ "topic": topic, "messages": messages }))
                 .collect();
-            json["unordered_fifo_topics"] = json!(unordered);
             json["rollouts"] = rollouts.iter().map(Rollout::json).collect();
             json["obstacles"] = obstacles.json();
         }
@@ -126,12 +124,6 @@ impl Progress {
         }));
         lines.extend(rollouts.iter().flat_map(Rollout::lines));
         lines.extend(obstacles.lines());
-        lines.extend(unordered.iter().map(|topic| {
-            format!(
-                "warning: {topic} is a FIFO topic, but {group} is not ordered, so its messages can \
-                 overtake each other; to keep their order, run: mqadmin updateSubGroup -g {group} -o true"
-            )
-        }));
         if let Err(error) = stats {
             lines.push(format!(
                 "warning: lost messages, rollouts and obstacles are unknown: {error}"
@@ -220,11 +212,6 @@ async fn lag_by_priority(
             lag(queue);
     }
     lags
-}
-
-fn unordered_fifo_topics<'a>(parts: &'a [GroupStats], only: Option<&Topic>) -> BTreeSet<&'a str> {
-    let all = parts.iter().flat_map(|part| &part.unordered_fifo_topics).map(String::as_str);
-    all.filter(|topic| only.is_none_or(|only| only.as_str() == *topic)).collect()
 }
 
 /// A consumer group whose members are refused has no other trace on the brokers.

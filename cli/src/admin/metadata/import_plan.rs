@@ -186,7 +186,8 @@ impl Metadata {
             spec.dedup_key = Some(settings.key.clone());
             spec.dedup_window_ms = Some(settings.window_ms);
             spec.dedup_max_keys = Some(settings.max_keys);
-            spec.dedup_refuse_conflicts = settings.refuses_conflicts;
+            spec.dedup_refuse_conflicts = settings.refuse_conflicts;
+            spec.dedup_spread = Some(settings.spread);
         }
         for share in &topic.placement {
             let host = TopicHost {

@@ -53,6 +53,8 @@ struct DedupEntry {
     window_ms: u64,
     max_keys: u64,
     refuse_conflicts: Option<bool>,
+    #[serde(default)]
+    spread: bool,
 }
 
 #[derive(Deserialize)]
@@ -71,6 +73,8 @@ struct GroupEntry {
     retry_enable: Option<bool>,
     #[serde(default)]
     expire_unread: bool,
+    #[serde(default)]
+    ignore_order: bool,
     #[serde(default)]
     pop_topics: Vec<String>,
     #[serde(default)]
@@ -145,15 +149,18 @@ impl Metadata {
         }
         let values = TopicAttributes::parse(&entry.attributes)?.to_map();
         self.add_attributes(LimitedKind::Topic, &name, values);
-        if let Some(DedupEntry { key, window_ms, max_keys, refuse_conflicts }) = entry.dedup {
+        if let Some(DedupEntry { key, window_ms, max_keys, refuse_conflicts, spread }) = entry.dedup
+        {
             DedupRule::parse(&key)?;
-            let settings = Deduplication {
+            let mut settings = Deduplication {
                 key,
                 window_ms,
                 max_keys,
-                refuses_conflicts: refuse_conflicts,
-                ..Default::default()
+                refuse_conflicts,
+                spread,
+                keeps_queue: false,
             };
+            settings.refuse_conflicts = Some(settings.refuses_conflicts());
             self.deduplication.insert(name.clone(), settings);
         }
         let config = TopicConfig { topic: name, queues, permission: permission.into(), accepts };
@@ -195,10 +202,11 @@ impl Metadata {
             .chain(&entry.pull_topics)
             .try_for_each(|name| Topic::check(name))?;
         self.add_group_options(&entry.group, enabled, [entry.pop_topics, entry.pull_topics]);
-        if entry.expire_unread {
+        if entry.expire_unread || entry.ignore_order {
             let options = self.group_options.entry(entry.group.clone()).or_default();
             options.group.clone_from(&entry.group);
-            options.expire_unread = true;
+            options.expire_unread = entry.expire_unread;
+            options.ignore_order = entry.ignore_order;
         }
         self.groups.push(GroupConfig {
             group: entry.group,

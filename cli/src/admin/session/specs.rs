@@ -47,6 +47,8 @@ pub(crate) async fn alter(
     request: AlterSpecRequest,
 ) -> Result<AlterSpecResponse, Failure> {
     let wants_expiry = expires_unread(request.topic.as_ref(), request.group.as_ref());
+    let wants_no_order = request.group.as_ref().is_some_and(GroupSpec::ignore_order);
+    let wants_spread = request.topic.as_ref().is_some_and(TopicSpec::dedup_spread);
     let call = session.call(request, |mut c, r| async move { c.alter_spec(r).await });
     let mut response = Box::pin(call).await?;
     Failure::of(response.error.take())?;
@@ -57,6 +59,17 @@ pub(crate) async fn alter(
         return Err(Failure::Rejected(why.to_owned()));
     }
 
+    if wants_no_order && !response.group.as_ref().is_some_and(GroupSpec::ignore_order) {
+        warn_once(
+            "the order was not turned off for good: once all nodes are upgraded, FIFO topics arrive \
+             in order. Repeat the command then",
+        );
+    }
+    if wants_spread && response.topic.as_ref().is_some_and(|topic| topic.dedup_spread.is_none()) {
+        warn_once(
+            "the access point does not know dedup_spread; upgrade it, and repeat the command",
+        );
+    }
     warn_once(&response.order_warning);
     warn_once(&forgotten_keys(&response).unwrap_or_default());
     Ok(response)

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use proto::{
     admin::{GroupSpec, LimitedKind, Quota, SpecDifference, TopicHost, TopicSpec},
     placement::DEFAULT_MAX_KEYS,
-    spec::{self, StoredGroup, format_duration, permission_word, type_names},
+    spec::{self, Order, StoredGroup, format_duration, permission_word, type_names},
     units::format_size,
     users::{Account, Policy},
 };
@@ -76,10 +76,12 @@ pub(super) fn topic(spec: &TopicSpec, all_brokers: &[String]) -> Entry {
 
 fn deduplication(spec: &TopicSpec) -> Entry {
     let max_keys = spec.dedup_max_keys();
+    let drops_conflicts = !spec.dedup_refuse_conflicts() && spec.dedup_key() != "id";
     entry([
         ("dedup_window", Some(format_duration(spec.dedup_window_ms()).into())),
         ("dedup_max_keys", (max_keys != DEFAULT_MAX_KEYS).then(|| max_keys.into())),
-        ("dedup_refuse_conflicts", spec.dedup_refuse_conflicts().then(|| true.into())),
+        ("dedup_refuse_conflicts", drops_conflicts.then(|| false.into())),
+        ("dedup_spread", spec.dedup_spread().then(|| true.into())),
     ])
 }
 
@@ -119,9 +121,10 @@ pub(super) fn group(spec: &GroupSpec) -> Entry {
         }),
         None => backoff.steps_ms.into_iter().map(format_duration).collect(),
     };
+    let order = if spec.order() == Order::ByTopic { "auto".into() } else { spec.fifo().into() };
     entry([
         ("enabled", Some(spec.enabled().into())),
-        ("ordered", Some(spec.fifo().into())),
+        ("ordered", Some(order)),
         ("retries", Some(spec.max_attempts().saturating_sub(1).into())),
         ("backoff", Some(backoff)),
         ("broadcast", Some((!spec.broadcast_disabled()).into())),

@@ -241,8 +241,11 @@ fn topic_change(old: Option<&TopicSpec>, new: &TopicSpec) -> TopicSpec {
     change.dedup_key = new.dedup_key.clone().filter(|key| key != old.dedup_key());
     change.dedup_window_ms = new.dedup_window_ms.filter(|ms| *ms != old.dedup_window_ms());
     change.dedup_max_keys = new.dedup_max_keys.filter(|keys| *keys != old.dedup_max_keys());
-    change.dedup_refuse_conflicts =
-        new.dedup_refuse_conflicts.filter(|refuses| *refuses != old.dedup_refuse_conflicts());
+    // Its default depends on the key.
+    change.dedup_refuse_conflicts = new
+        .dedup_refuse_conflicts
+        .filter(|refuses| *refuses != old.dedup_refuse_conflicts() || change.dedup_key.is_some());
+    change.dedup_spread = new.dedup_spread.filter(|spread| *spread != old.dedup_spread());
     change.attributes = table_change(&old.attributes, &new.attributes);
     for host in &new.hosts {
         let before = old.hosts.iter().find(|before| before.broker_name == host.broker_name);

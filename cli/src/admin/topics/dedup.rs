@@ -24,9 +24,13 @@ pub(super) struct DedupFlags {
     #[arg(long = "dedupMaxKeys", value_name = "KEYS", value_parser = clap::value_parser!(u64).range(1..))]
     dedup_max_keys: Option<u64>,
     /// Whether a known key with other content gets an error, instead of counting as a repeat
-    /// [default for a new topic: false].
+    /// [default: true].
     #[arg(long = "dedupRefuseConflicts", value_name = "BOOL")]
     dedup_refuse_conflicts: Option<bool>,
+    /// Whether classic sends go to the broker that owns their key. That is faster on several brokers,
+    /// but overrides a queue selector [default: false].
+    #[arg(long = "dedupSpread", value_name = "BOOL")]
+    dedup_spread: Option<bool>,
 }
 
 impl DedupFlags {
@@ -35,6 +39,7 @@ impl DedupFlags {
         change.dedup_window_ms = self.dedup_window_ms;
         change.dedup_max_keys = self.dedup_max_keys;
         change.dedup_refuse_conflicts = self.dedup_refuse_conflicts;
+        change.dedup_spread = self.dedup_spread;
     }
 }
 
@@ -58,7 +63,8 @@ pub(crate) fn of_spec(spec: &TopicSpec) -> Option<Deduplication> {
         key: spec.dedup_key().to_owned(),
         window_ms: spec.dedup_window_ms(),
         max_keys: spec.dedup_max_keys(),
-        refuses_conflicts: spec.dedup_refuse_conflicts,
+        refuse_conflicts: spec.dedup_refuse_conflicts,
+        spread: spec.dedup_spread(),
         ..Default::default()
     };
     (!settings.key.is_empty()).then_some(settings)
@@ -84,8 +90,11 @@ pub(super) fn advice(settings: &Deduplication) -> Option<String> {
 
 pub(crate) fn as_json(settings: &Deduplication) -> Value {
     let mut value = json!({ "key": settings.key, "window_ms": settings.window_ms, "max_keys": settings.max_keys });
-    if settings.refuses_conflicts() {
-        value["refuse_conflicts"] = true.into();
+    if settings.rule() != Some(DedupRule::Id) {
+        value["refuse_conflicts"] = settings.refuses_conflicts().into();
+    }
+    if settings.spread {
+        value["spread"] = true.into();
     }
     value
 }

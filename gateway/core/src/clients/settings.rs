@@ -42,8 +42,8 @@ pub(crate) const CONSUMER_BACKOFF: [Duration; 18] = [
     Duration::from_secs(7200),
 ];
 
-/// The messages that an unordered push consumer asks for. The leader grants that many only to a member
-/// that acknowledges quickly.
+/// Maximum messages in a response to an unordered push consumer. The leader grants that many only to a
+/// member that acknowledges quickly.
 pub const PUSH_BATCH: usize = 256;
 
 /// Clients are given the highest quota; the leader enforces that of their consumer group.
@@ -101,8 +101,13 @@ fn merge_subscription(
     let lite = matches!(kind, ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer);
     let lite_topic_bytes = i32::try_from(limits::LITE_TOPIC_BYTES).expect("a small figure");
     let is_ordered = lite || group.is_some_and(|group| group.fifo);
-    let is_unordered_push = kind == ClientType::PushConsumer && !is_ordered;
-    let batch = if is_unordered_push { PUSH_BATCH } else { limits::RECEIVE_BATCH };
+
+    // A push consumer gets at most half of what it asks for.
+    let batch = match kind {
+        ClientType::PushConsumer if !is_ordered => 2 * PUSH_BATCH,
+        ClientType::PushConsumer | ClientType::LitePushConsumer => 2 * limits::RECEIVE_BATCH,
+        _ => limits::RECEIVE_BATCH,
+    };
 
     Subscription {
         fifo: Some(is_ordered),
@@ -262,7 +267,7 @@ mod tests {
         let merged = merge(&consumer(), Some(&group), Language::Java);
         let subscription = subscription(&merged);
         assert_eq!(subscription.fifo, Some(true));
-        assert_eq!(subscription.receive_batch_size, Some(32));
+        assert_eq!(subscription.receive_batch_size, Some(64));
         assert_eq!(subscription.long_polling_timeout, Some(seconds(20)));
         assert_eq!(subscription.group.as_ref().expect("set").resource_namespace, "ns");
         assert_eq!(subscription.subscriptions.len(), 1);

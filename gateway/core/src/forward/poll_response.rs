@@ -68,7 +68,10 @@ pub(crate) fn empty_pull(status: impl Into<v2::Status>, offset: i64) -> PullStre
 pub(crate) fn status_only(status: impl Into<v2::Status>) -> ReceiveStream {
     use receive_message_response::Content;
     let now = proto::clock::wall_now();
-    let parts = [Content::Status(status.into()), Content::DeliveryTimestamp(now.into())];
+    let status = status.into();
+    crate::status::refusals::log_status("ReceiveMessage", &status, None);
+
+    let parts = [Content::Status(status), Content::DeliveryTimestamp(now.into())];
     let parts = parts.map(|content| Ok(ReceiveMessageResponse { content: Some(content) }));
     Box::pin(stream::iter(parts))
 }

@@ -59,9 +59,11 @@ impl<T: Declared + Named> Authorized<T> {
 /// Puts a refusal into the payload of a response.
 macro_rules! payload {
     ($response:ident { $($field:ident),* }, $result:expr) => {
-        Ok(Response::new($result.unwrap_or_else(|refusal| $response {
-            status: Some(v2::Status::from(refusal)),
-            $($field: Default::default(),)*
+        Ok(Response::new($result.unwrap_or_else(|refusal| {
+            let status = v2::Status::from(refusal);
+            let request = stringify!($response).trim_end_matches("Response");
+            status::refusals::log_status(request, &status, None);
+            $response { status: Some(status), $($field: Default::default(),)* }
         })))
     };
 }

@@ -165,6 +165,14 @@ impl Rejection {
         )
     }
 
+    /// False for an outage, and for the responses that every healthy client gets now and then.
+    pub fn is_worth_logging(&self) -> bool {
+        let is_outage = matches!(self.code, SYSTEM_ERROR | SERVICE_NOT_AVAILABLE);
+        let is_routine =
+            matches!(self.code, QUERY_NOT_FOUND | CONSUMER_NOT_ONLINE | SUBSCRIPTION_NOT_EXIST);
+        !is_outage && !is_routine
+    }
+
     /// Whether the same request may succeed soon.
     pub fn is_transient(&self) -> bool {
         matches!(self.code, SYSTEM_ERROR | SYSTEM_BUSY | SERVICE_NOT_AVAILABLE)

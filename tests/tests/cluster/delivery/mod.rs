@@ -3,13 +3,14 @@
 mod clocks;
 mod dead_letters;
 mod discarded;
+mod fifo_topics;
 mod isolation;
 mod pace;
 mod poison;
 mod priorities;
 mod receive;
 mod renewal;
-mod unordered_groups;
+mod survivors;
 
 use std::time::Duration;
 
@@ -51,13 +52,13 @@ pub(crate) async fn send(
     }
 }
 
-/// A push consumer's receive call.
+/// A push consumer's receive call, which gets up to 32 messages.
 pub(crate) fn push_request(group: &str, topic: &str) -> v2::ReceiveMessageRequest {
     let queue = v2::MessageQueue { topic: Some(resource(topic)), id: -1, ..Default::default() };
     v2::ReceiveMessageRequest {
         group: Some(resource(group)),
         message_queue: Some(queue),
-        batch_size: 32,
+        batch_size: 64,
         auto_renew: true,
         ..Default::default()
     }

@@ -29,8 +29,6 @@ struct Site {
     producer: Producer,
     kind: MessageType,
     sent: Cell<u64>,
-    /// The language that new members claim.
-    language: &'static str,
 }
 
 impl Site {
@@ -40,7 +38,7 @@ impl Site {
         group(&cluster, GROUP, is_ordered, 3).await;
 
         let producer = cluster.producer(TOPIC);
-        Self { cluster, producer, kind, sent: Cell::new(0), language: "JAVA" }
+        Self { cluster, producer, kind, sent: Cell::new(0) }
     }
 
     async fn send(&self, count: usize) {
@@ -61,7 +59,7 @@ impl Site {
     }
 
     fn new_member(&self) -> Rpc {
-        self.cluster.nodes[0].rpc().in_language(self.language)
+        self.cluster.nodes[0].rpc()
     }
 
     async fn await_long_polls(&self, count: u32) {
@@ -96,7 +94,7 @@ impl Site {
 
 async fn receive(member: &Rpc) -> Vec<v2::Message> {
     let mut request = push_request(GROUP, TOPIC);
-    request.batch_size = LARGE_BATCH.try_into().expect("a small number");
+    request.batch_size = (2 * LARGE_BATCH).try_into().expect("a small number");
     member.receive(request, POLL).await.expect("a receive")
 }
 
@@ -124,7 +122,7 @@ async fn only_an_unordered_push_consumer_is_told_to_ask_for_more() {
     let site = Site::start(MessageType::Normal, false).await;
     group(&site.cluster, "ledger", true, 3).await;
 
-    for (name, batch) in [(GROUP, LARGE_BATCH), ("ledger", USUAL_BATCH)] {
+    for (name, batch) in [(GROUP, 2 * LARGE_BATCH), ("ledger", 2 * USUAL_BATCH)] {
         let member = site.new_member();
         let (settings, _) = member.telemetry(push_settings(name, TOPIC)).await.expect("settings");
         let Some(v2::settings::PubSub::Subscription(subscription)) = settings.pub_sub else {
@@ -153,9 +151,15 @@ async fn a_member_that_does_not_acknowledge_gets_the_usual_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_go_client_keeps_the_usual_batch() {
-    let site = Site { language: "GOLANG", ..Site::start(MessageType::Normal, false).await };
-    assert_eq!(site.size_after_quick_round(true).await, USUAL_BATCH);
+async fn a_response_fills_at_most_half_of_the_room_in_a_cache() {
+    let site = Site::start(MessageType::Normal, false).await;
+    site.send(LARGE_BATCH).await;
+
+    for (room, size) in [(128, 32), (32, 16), (3, 2), (1, 1)] {
+        let request = v2::ReceiveMessageRequest { batch_size: room, ..push_request(GROUP, TOPIC) };
+        let messages = site.new_member().receive(request, POLL).await.expect("a receive");
+        assert_eq!(messages.len(), size, "room for {room}");
+    }
     site.cluster.finish().await;
 }
 

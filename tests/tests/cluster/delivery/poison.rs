@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use proto::v2::{self, MessageType};
+use proto::v2;
 use tests::classic::Connection;
 use tests::cluster::DRAIN;
 use tests::rpc::{Rpc, Telemetry, duration};
@@ -128,7 +128,7 @@ fn offset(message: &v2::Message) -> u64 {
 /// A topic of one queue, in which each message has a message group of its own.
 async fn start(messages: u64) -> Cluster {
     let cluster = Cluster::of(1).set("limits.invisible_min", "1s").start().await;
-    cluster.topic_of(TOPIC, 1, MessageType::Fifo).await;
+    admin(&cluster, &format!("updateTopic -t {TOPIC} -w 1 -a +message.type=MIXED")).await;
 
     let producer = cluster.producer(TOPIC);
     for number in 0..messages {

@@ -107,7 +107,7 @@ async fn a_setting_that_differs_is_reported_until_it_is_corrected() {
     // The second is the default too, but setting it lowers the limit of classic producers.
     let differing = ["remoting.max_pull_messages=64", "max_delay=1day"];
     restart_with(third, &[harmless, differing].concat()).await;
-    let finding = r#"remoting.max_pull_messages differs: "32" on nodes 1, 2; "64" on node 3"#;
+    let finding = r#"remoting.max_pull_messages differs: "1024" on nodes 1, 2; "64" on node 3"#;
     let list = await_list(&cluster, finding).await;
     assert_eq!(list.matches("warning: broker-a: ").count(), 2, "{list}");
     let page = overview(first).await;
@@ -120,7 +120,8 @@ async fn a_setting_that_differs_is_reported_until_it_is_corrected() {
 
     // A replicated value is in effect on all of them.
     admin(&cluster, "updateBrokerConfig -b broker-a -k max_delay -v 2h").await;
-    let values = json!([{ "value": "32", "node_ids": [1, 2] }, { "value": "64", "node_ids": [3] }]);
+    let values =
+        json!([{ "value": "1024", "node_ids": [1, 2] }, { "value": "64", "node_ids": [3] }]);
     let expected = json!([{ "setting": "remoting.max_pull_messages", "values": values }]);
     eventually("one difference is left", CATCH_UP, async || {
         let list = admin(&cluster, "clusterList").await;

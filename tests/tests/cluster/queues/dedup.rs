@@ -99,9 +99,13 @@ async fn a_repeat_gets_the_first_response_from_any_producer_and_broker_group() {
     assert!(crate::delivery::stored(&cluster, TOPIC).await.chunks(2).all(|it| it[0] + it[1] > 0));
 
     let producer = producer(&cluster).await;
-    let other_body = producer.send(Message::new(TOPIC, "other").key("order-0")).await;
-    assert_eq!(other_body.expect("a repeat").message_id(), first[0].0);
-    assert!((metric(&cluster, "raftmq_dedup_conflicts_total").await - 1.0).abs() < 0.5);
+    let other_body = async || producer.send(Message::new(TOPIC, "other").key("order-0")).await;
+    let conflict = other_body().await.expect_err("refused");
+    assert!(conflict.to_string().contains("with other content"), "{conflict}");
+
+    admin(&cluster, &format!("updateTopic -t {TOPIC} --dedupRefuseConflicts false")).await;
+    assert_eq!(other_body().await.expect("a repeat").message_id(), first[0].0);
+    assert!((metric(&cluster, "raftmq_dedup_conflicts_total").await - 2.0).abs() < 0.5);
 
     let error = producer.send(Message::new(TOPIC, "no key")).await.expect_err("refused");
     assert!(error.to_string().contains("deduplicates by keys"), "{error}");
@@ -113,7 +117,7 @@ async fn a_repeat_gets_the_first_response_from_any_producer_and_broker_group() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_is_stored_once_although_its_keys_belong_to_several_broker_groups() {
-    let cluster = start(1, &[A, B], "-w 2 --dedupKey keys").await;
+    let cluster = start(1, &[A, B], "-w 2 --dedupKey keys --dedupSpread true").await;
     let producer = producer(&cluster).await;
     let ids = async |keys: std::ops::Range<u64>| {
         let receipts = producer.send_batch(keys.map(message).collect()).await.expect("stored");
@@ -165,7 +169,7 @@ async fn no_change_of_placement_or_of_leaders_opens_a_gap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_cannot_be_checked_or_remembered_is_refused_as_retryable() {
-    let cluster = start(1, &[A, B], "-w 1 --dedupKey keys").await;
+    let cluster = start(1, &[A, B], "-w 1 --dedupKey keys --dedupSpread true").await;
     let mut connection = connect(&cluster, A).await;
     for key in 0..KEYS {
         connection.ok(classic(A, key)).await;
@@ -201,7 +205,8 @@ async fn a_key_that_cannot_be_checked_or_remembered_is_refused_as_retryable() {
 async fn delayed_and_transactional_messages_are_stored_once() {
     let cluster = start(1, &[A, B], "-w 1 -a +message.type=MIXED --dedupKey keys").await;
     let producer = producer(&cluster).await;
-    let later = || message(0).deliver_after(Duration::from_secs(3600));
+    let due = std::time::UNIX_EPOCH + Duration::from_millis(proto::clock::wall_now().0 + 3_600_000);
+    let later = || message(0).deliver_at(due);
     let first = producer.send(later()).await.expect("stored");
     let repeat = producer.send(later()).await.expect("a repeat");
     assert!(first.recall_handle().is_some());
@@ -240,8 +245,7 @@ async fn the_settings_are_part_of_the_specification() {
     let cluster = start(1, &[A, B], "-w 1 --dedupKey property:order --dedupWindow 2days").await;
     let settings =
         async || admin(&cluster, &format!("topicStatus -t {TOPIC}")).await["dedup"].clone();
-    let wanted =
-        json!({ "key": "property:order", "window_ms": 172_800_000, "max_keys": 100_000_000 });
+    let wanted = json!({ "key": "property:order", "window_ms": 172_800_000, "max_keys": 100_000_000, "refuse_conflicts": true });
     assert_eq!(settings().await, wanted);
     let file = |name: &str| cluster.scratch.path().join(name).display().to_string();
     let (_, exported) = try_admin(&cluster, "exportSpec").await;

@@ -21,7 +21,9 @@ fn apache_update() -> Frame {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn apaches_tools_keep_a_topic_ordered() {
-    let cluster = start(1, &[A, B], "-w 1 -a +message.type=NORMAL -o true --dedupKey id").await;
+    let cluster =
+        start(1, &[A, B], "-w 1 -a +message.type=NORMAL -o true --dedupKey id --dedupSpread true")
+            .await;
     for broker in [A, B] {
         Client::of(&cluster, broker, "billing").await.connection.ok(apache_update()).await;
     }
@@ -65,7 +67,12 @@ async fn deduplication_warns_of_queue_selectors_while_no_consumer_runs() {
     let cluster = start(1, &[A, B], "-w 1").await;
     let update = format!("updateTopic -t {TOPIC}");
 
-    assert_prints(&cluster, &format!("{update} --dedupKey id"), &["queue selector"]).await;
+    assert_prints(
+        &cluster,
+        &format!("{update} --dedupKey id --dedupSpread true"),
+        &["queue selector"],
+    )
+    .await;
     cluster.finish().await;
 }
 
@@ -89,7 +96,7 @@ async fn a_moved_topic_is_reopened_only_with_a_warning() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forced_removal_warns_of_its_keys_and_keeps_the_mark() {
-    let cluster = start(1, &[A, B], "-w 1 --dedupKey id").await;
+    let cluster = start(1, &[A, B], "-w 1 --dedupKey id --dedupSpread true").await;
     admin(&cluster, &format!("updateTopic -t {TOPIC} -b {B} -o true")).await;
     let remove = format!("deleteTopic -t {TOPIC} -b {B} --force");
     let warning = format!("{TOPIC} forgets the keys");

@@ -1,5 +1,6 @@
 //! Changes of queues alter routes, never data, and make no consumer group skip a message.
 
+mod chosen_queues;
 mod classic;
 mod counts;
 mod dedup;

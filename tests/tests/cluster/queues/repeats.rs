@@ -207,7 +207,7 @@ async fn a_purge_frees_the_keys_of_messages_that_have_expired() {
     })
     .await;
 
-    assert_eq!(producer.send(corrected(0)).await.expect("a repeat").offset(), 0);
+    producer.send(corrected(0)).await.expect_err("a conflict");
     admin(&cluster, &format!("purgeMessages -t {TOPIC} -e now --yes")).await;
     assert_eq!(producer.send(corrected(0)).await.expect("stored").offset(), 1);
     cluster.finish().await;
@@ -215,7 +215,7 @@ async fn a_purge_frees_the_keys_of_messages_that_have_expired() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn purged_messages_can_be_corrected_or_imported_again() {
-    let cluster = start(1, &[A, B], "-w 1 --dedupKey keys").await;
+    let cluster = start(1, &[A, B], "-w 1 --dedupKey keys --dedupRefuseConflicts false").await;
     let producer = producer(&cluster).await;
     let send = async |messages: Vec<Message>| producer.send_batch(messages).await.expect("sent");
     let file = cluster.scratch.path().join("orders.jsonl").display().to_string();

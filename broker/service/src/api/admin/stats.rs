@@ -172,9 +172,6 @@ fn group_stats(
     });
     stats.rollouts = broker.rollouts.statuses(group);
     stats.diagnosis = in_detail.then(|| broker.diagnose(group, only)).transpose()?;
-    let unordered = broker.unordered_fifo_topics(group).into_iter();
-    let unordered = unordered.filter(|topic| only.is_none_or(|only| only == topic));
-    stats.unordered_fifo_topics = unordered.map(|topic| topic.to_string()).collect();
     stats.has_retry_topic = view.topic(&remoting::retry_topic(group)).is_some();
     stats.classic_max_attempts = broker.clients.activity.max_attempts(group);
     Ok(stats)

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use futures::Stream;
 use gateway_core::settings::PUSH_BATCH;
+use gateway_core::status::refusals;
 use gateway_core::{Caller, LeaderError, ReceiveStream, status::refusal};
 use proto::clock::{self, wall_now};
 use proto::v2::Language;
@@ -39,12 +40,12 @@ impl BrokerAdapter {
             return Err(status::leader_error(&error));
         }
         let start = Instant::now();
-        let largest = largest_push_batch(caller.language);
-        let asked = usize::try_from(request.batch_size).unwrap_or(0).min(largest);
+        let asked = grantable(&request).min(PUSH_BATCH);
         let poll = match parse(&self.broker, caller, request, start) {
             Ok(poll) => poll,
             Err(error) => {
                 let status = status::of(&error);
+                refusals::log_status("ReceiveMessage", &status, None);
                 self.broker.replica.metrics.rpc_completed(
                     Rpc::Receive,
                     status.code,
@@ -60,10 +61,11 @@ impl BrokerAdapter {
     }
 }
 
-/// The most messages in a response to a push consumer that keeps up. Large responses fill the Go
-/// client's cache, and it then pauses for a second, which costs more than they save.
-fn largest_push_batch(language: Language) -> usize {
-    if language == Language::Golang { limits::RECEIVE_BATCH } else { PUSH_BATCH }
+/// A push consumer asks for all the room in its cache, and sleeps for a second if a response fills
+/// that. So it gets at most half.
+fn grantable(request: &ReceiveMessageRequest) -> usize {
+    let asked = usize::try_from(request.batch_size).unwrap_or(0);
+    if request.auto_renew { asked.div_ceil(2) } else { asked }
 }
 
 fn parse(
@@ -72,6 +74,7 @@ fn parse(
     request: ReceiveMessageRequest,
     now: Instant,
 ) -> Result<ReceiveRequest, Error> {
+    let batch = grantable(&request);
     let client = caller.client_id.clone().ok_or(Error::NoClientId)?;
     let group = ConsumerGroup::from_resource(request.group.as_ref())?;
     let queue = request.message_queue.unwrap_or_default();
@@ -91,9 +94,11 @@ fn parse(
         topic,
         queue: QueueId::try_from(queue.id).ok(),
         filter,
-        batch: usize::try_from(request.batch_size).unwrap_or(0).clamp(1, most),
+        batch: batch.clamp(1, most),
         invisible,
         auto_renew: request.auto_renew,
+        // Go's push consumer goes on with a batch while it retries one of its messages.
+        reorders_batches: request.auto_renew && caller.language == Language::Golang,
         attempt_id: attempt_id(request.attempt_id.as_deref()),
         call: caller.call,
         wait_until: now + wait,
@@ -147,8 +152,12 @@ async fn serve(
         }
     };
     drop(registration);
-    if let Some(delivery) = outcome.as_ref().ok().filter(|_| asked > poll.batch) {
-        broker.delivery.note_pace(&poll, delivery);
+    if let Some(delivery) = outcome.as_ref().ok().filter(|delivery| !delivery.messages.is_empty()) {
+        if !poll.auto_renew {
+            broker.delivery.note_simple_response(&poll, &delivery.messages);
+        } else if asked > poll.batch {
+            broker.delivery.note_pace(&poll, delivery);
+        }
     }
 
     let status = match &outcome {
@@ -156,6 +165,7 @@ async fn serve(
         Ok(_) => status::ok(),
         Err(error) => status::of(error),
     };
+    refusals::log_status("ReceiveMessage", &status, Some(poll.group.as_str()));
     broker.replica.metrics.rpc_completed(Rpc::Receive, status.code, start.elapsed());
     let outcome = outcome.map(|delivery| Batch::new(broker, &poll, delivery));
     // If the receiver is gone, dropping the batch releases its messages.

@@ -65,16 +65,6 @@ impl Broker {
         }
         Ok(diagnosis)
     }
-
-    /// The FIFO topics from which a consumer group that is not ordered has lately received.
-    pub(crate) fn unordered_fifo_topics(&self, group: &ConsumerGroup) -> BTreeSet<Topic> {
-        let incidents = self.replica.incidents.current(group, Cause::UnorderedGroup);
-        if incidents.is_empty() || self.view.consumer_group(group).is_none_or(|config| config.fifo)
-        {
-            return BTreeSet::new();
-        }
-        incidents.into_iter().filter_map(|(incident, _)| incident.topic).collect()
-    }
 }
 
 impl Examination<'_> {

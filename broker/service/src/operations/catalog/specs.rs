@@ -66,11 +66,11 @@ impl CatalogOps {
 
         let mut keys = keys.clone();
         if let Some(settings) = &mut keys.deduplication {
-            // A request that leaves this setting out must not turn it off.
+            // A request that leaves this setting out must not change it.
             let stored = self.view.read(|state| {
-                state.catalog.placement_history(topic)?.deduplication()?.refuses_conflicts
+                state.catalog.placement_history(topic)?.deduplication()?.refuse_conflicts
             });
-            settings.refuses_conflicts = settings.refuses_conflicts.or(stored);
+            settings.refuse_conflicts = settings.refuse_conflicts.or(stored);
         }
 
         Ok(RouteKeys { broker: self.replica.name().clone(), encoded: keys.encode_to_vec().into() })

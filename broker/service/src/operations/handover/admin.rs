@@ -31,8 +31,12 @@ impl HandoverOps {
         for (group, topic) in readers {
             let may_pull = self.may_pull(&group, &topic);
             self.view.read(|state| {
-                let waits = state.is_ordered_group(&group, &topic)
-                    || may_pull && state.pulls_in_order(&group, &topic);
+                let waits = if may_pull {
+                    state.pulls_in_order(&group, &topic)
+                } else {
+                    state.is_ordered_group(&group, &topic)
+                        || state.receives_in_order(&group, &topic)
+                };
                 if waits && self.replica.is_on(Guard::Handovers) {
                     response.held.extend(self.held_queues(state, &group, &topic));
                 }

@@ -122,7 +122,7 @@ impl HandoverOps {
     /// `None` if the consumer group is not ordered, or has nothing to wait for.
     pub(crate) fn gate(&self, state: &State, group: &ConsumerGroup, topic: &Topic) -> Option<Gate> {
         let history = state.catalog.placement_history(topic)?;
-        if !state.group(group)?.fifo || !self.may_hold() {
+        if !state.receives_in_order(group, topic) || !self.may_hold() {
             return None;
         }
         let mark = state.handover_mark(group, topic);

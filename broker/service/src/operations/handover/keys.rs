@@ -96,12 +96,14 @@ impl HandoverOps {
         }
 
         let version = history.version();
+        let has_unplaced_keys = keys.iter().any(|key| key.placed_by.is_none());
         let mut asked = Vec::new();
         let mut calls = Vec::new();
         for host in &hosts {
             for positions in self.positions_for(host, topic, version, keys).chunks(MAX_KEYS) {
                 let keys: Vec<_> = positions.iter().map(|position| keys[*position].key).collect();
-                let request = request_for(host, topic, &keys, is_import);
+                let mut request = request_for(host, topic, &keys, is_import);
+                request.has_unplaced_keys = has_unplaced_keys;
                 asked.extend_from_slice(positions);
                 calls.push(async move {
                     let response = self.find_at(host, topic, version, request, deadline).await;
@@ -128,7 +130,9 @@ impl HandoverOps {
     ) -> Vec<usize> {
         let all = self.former_keys();
         let former = match all.get(topic) {
-            Some((known, by_host)) if *known == version => by_host.get(host),
+            Some((known, by_host)) if *known == version && !self.claims.has_unplaced(topic) => {
+                by_host.get(host)
+            }
             _ => None,
         };
 
@@ -251,6 +255,11 @@ pub async fn expire(ops: Arc<HandoverOps>) {
                     .is_some_and(|history| history.was_elsewhere(None, window_start(history, now)))
             };
             ops.former_keys().retain(|topic, _| is_asked(topic));
+
+            ops.claims.retain_unplaced(|topic, asked| {
+                let history = state.catalog.placement_history(topic);
+                history.is_some_and(|history| asked >= window_start(history, now))
+            });
         });
 
         let mut keys = 0;

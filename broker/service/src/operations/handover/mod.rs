@@ -15,6 +15,7 @@
 //! Decision 45 has the reasons. A consumer group's rollout is handed over too (`rollouts`).
 
 mod admin;
+mod claims;
 pub mod confirm;
 mod gate;
 mod holds;
@@ -25,6 +26,7 @@ mod read;
 mod rollouts;
 mod skipped;
 
+pub(crate) use claims::Claim;
 pub(crate) use gate::Gate;
 pub(crate) use keys::{EarlierKey, Elsewhere, PlacedKey};
 
@@ -59,6 +61,7 @@ pub struct HandoverOps {
     pub peers: OnceLock<HandoverClient>,
     watches: Mutex<gate::Watches>,
     former_keys: Mutex<keys::FormerKeys>,
+    pub(crate) claims: claims::Claims,
 }
 
 impl HandoverOps {
@@ -78,6 +81,7 @@ impl HandoverOps {
             peers: OnceLock::new(),
             watches: Mutex::default(),
             former_keys: Mutex::default(),
+            claims: claims::Claims::default(),
         }
     }
 

@@ -25,12 +25,19 @@ impl HandoverOps {
         self.replica.catch_up(deadline).await?;
 
         let now = self.view.now();
+        if request.has_unplaced_keys {
+            self.claims.note_unplaced(&topic, now);
+        }
+
         let mut response = FindKeysResponse::default();
-        for position in 0..request.send_keys.len() {
+        for (position, key) in (0..).zip(&request.send_keys) {
+            let key = SendKey::decode(&mut key.clone()).ok_or(MALFORMED_KEY)?;
+            // A claim ends after its message is stored, so it must be read before the state.
+            let is_claimed = self.claims.is_claimed(&topic, key.coarse_key);
+            let asked = Asked { key, position, is_import: request.is_import, is_claimed };
+
             // One key at a time, so that applying goes on.
-            response
-                .found
-                .extend(self.view.read(|state| find(state, &topic, request, position, now))?);
+            response.found.extend(self.view.read(|state| find(state, &topic, &asked, now))?);
             tokio::task::coop::consume_budget().await;
         }
 
@@ -47,17 +54,26 @@ impl HandoverOps {
     }
 }
 
+/// One key of a request.
+struct Asked {
+    key: SendKey,
+    position: u32,
+    is_import: bool,
+    /// A send with this key is under way here.
+    is_claimed: bool,
+}
+
 fn find(
     state: &State,
     topic: &Topic,
-    request: &FindKeysRequest,
-    position: usize,
+    asked: &Asked,
     now: Timestamp,
 ) -> Result<Option<FoundKey>, Error> {
-    let key = SendKey::decode(&mut request.send_keys[position].clone()).ok_or(MALFORMED_KEY)?;
+    let key = &asked.key;
 
     let mut found = FoundKey::default();
-    match state.find_repeat(topic, &key, request.is_import, now).map_err(|error| store(&error))? {
+    match state.find_repeat(topic, key, asked.is_import, now).map_err(|error| store(&error))? {
+        KeyLookup::New if asked.is_claimed => found.is_unresolved = true,
         KeyLookup::New => {
             // The key's message is gone, but it has replaced any older one of another broker group.
             let latest = state.find_key(topic, key.key, now).map_err(|error| store(&error))?;
@@ -68,7 +84,7 @@ fn find(
         KeyLookup::InTransaction(_) => found.is_unresolved = true,
     }
 
-    found.position = Some(u32::try_from(position).expect("a request is bounded"));
+    found.position = Some(asked.position);
     Ok(Some(found))
 }
 

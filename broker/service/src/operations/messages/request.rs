@@ -31,6 +31,8 @@ pub struct ReceiveRequest {
     pub invisible: Duration,
     /// Whether the leader renews the deliveries while the client is alive.
     pub auto_renew: bool,
+    /// The client does not keep the order within a response, even if its consumer group is ordered.
+    pub reorders_batches: bool,
     /// Hash of the id that identifies the call across retries. Used for FIFO delivery.
     pub attempt_id: Option<u64>,
     /// The access point's id for the call, with which it reports the outcome of the response.

@@ -261,7 +261,7 @@ impl PullOps {
             offset: request.offset,
             filter,
             batch: (request.max_messages as usize)
-                .clamp(1, self.replica.effective_config().config.classic.max_pull_messages),
+                .clamp(1, self.replica.tunables().max_pull_messages),
             wait_until: request.wait_until,
             deadline: request.deadline,
         };

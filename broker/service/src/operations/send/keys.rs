@@ -10,7 +10,7 @@ use super::submission::{Dedup, Kind, Source, Submission};
 use super::target::{Target, own_queue};
 use crate::machine::base::limits::DEDUPE_WINDOW;
 use crate::machine::{KeyLookup, KeyRecord, SendKey};
-use crate::operations::handover::{EarlierKey, Elsewhere, PlacedKey};
+use crate::operations::handover::{Claim, EarlierKey, Elsewhere, PlacedKey};
 use crate::replica::{Error, PlacementError, error::store};
 
 impl Submission<'_> {
@@ -35,6 +35,8 @@ impl SendOps {
         };
         let rule = settings.rule().ok_or_else(|| target.missing_key())?;
         let outlasts_retries = Duration::from_millis(settings.window_ms) >= DEDUPE_WINDOW;
+        let has_unplaced_keys =
+            settings.keeps_queue && self.handover.claims.has_unplaced(&target.topic);
 
         for incoming in &mut submission.messages {
             let message = &mut incoming.message;
@@ -57,7 +59,7 @@ impl SendOps {
             let is_placed_as_classic =
                 source.is_classic() || (source == Source::Import && identity.message_group == 0);
             let placed_by = identity.placed_by(settings, is_placed_as_classic);
-            let must_ask = self.handover.may_be_elsewhere(history, placed_by);
+            let must_ask = has_unplaced_keys || self.handover.may_be_elsewhere(history, placed_by);
             incoming.dedup = Some(Box::new(Dedup {
                 key,
                 placed_by,
@@ -79,16 +81,17 @@ impl SendOps {
         Ok(())
     }
 
-    /// Asks each broker group once, for the keys of all submissions. They must have one target.
+    /// Asks each broker group once, for the keys of all submissions. They must have one target. The
+    /// claims must last until the messages are stored.
     pub(super) async fn ask_other_groups(
         &self,
         submissions: &mut [Result<Submission<'_>, Error>],
         deadline: Instant,
-    ) {
+    ) -> Vec<Claim<'_>> {
         let Some(&Submission { target, source, .. }) = submissions.iter().flatten().next() else {
-            return;
+            return Vec::new();
         };
-        let Some(history) = &target.history else { return };
+        let Some(history) = &target.history else { return Vec::new() };
 
         let mut keys = Vec::new();
         for submission in submissions.iter().flatten() {
@@ -97,6 +100,10 @@ impl SendOps {
                 keys.push(PlacedKey { key: &dedup.key, placed_by: dedup.placed_by });
             }
         }
+
+        let claim =
+            |key: &PlacedKey<'_>| self.handover.claims.claim(&target.topic, key.key.coarse_key);
+        let claims = keys.iter().map(claim).collect();
 
         let is_import = source == Source::Import;
         let found =
@@ -120,6 +127,7 @@ impl SendOps {
                 *slot = Err(error);
             }
         }
+        claims
     }
 
     /// Each broker group takes its own message with a key for the latest version. But if another one

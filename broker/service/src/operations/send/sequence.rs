@@ -46,9 +46,13 @@ impl SendOps {
 
         // 2. Keys.
         check_each(&mut submissions, |submission| self.add_keys(submission));
-        if waiting == Waiting::Allowed && submissions.iter().flatten().any(Submission::must_ask) {
-            Box::pin(self.ask_other_groups(&mut submissions, deadline)).await;
-        }
+        let asks =
+            waiting == Waiting::Allowed && submissions.iter().flatten().any(Submission::must_ask);
+        let _claims = if asks {
+            Box::pin(self.ask_other_groups(&mut submissions, deadline)).await
+        } else {
+            Vec::new()
+        };
         check_each(&mut submissions, |submission| self.match_delays(submission));
         check_each(&mut submissions, |submission| self.check_other_groups(submission));
 

@@ -49,7 +49,7 @@ impl Target {
     }
 
     pub(super) fn refuses_conflicts(&self) -> bool {
-        self.deduplication().is_some_and(Deduplication::refuses_conflicts)
+        self.deduplication().is_some_and(|settings| settings.refuses_conflicts_at(self.level))
     }
 
     pub(super) fn missing_key(&self) -> Error {

@@ -92,6 +92,12 @@ pub const EXPIRE_UNREAD: u32 = 12;
 /// From this level on, a consumer group can wait for a topic's messages before it has an offset.
 pub const KEEP_UNREAD: u32 = 12;
 
+/// From this level on, every consumer group receives a FIFO topic in order, unless it has `ignore_order`.
+pub(crate) const ORDERED_TOPICS: u32 = 12;
+
+/// From this level on, every replica serves the route of a topic that is yet to be created on use.
+pub const FUTURE_TOPICS: u32 = 12;
+
 /// From this level on, the log can have gaps.
 pub const LOG_GAPS: u32 = 12;
 

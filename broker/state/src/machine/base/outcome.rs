@@ -327,7 +327,7 @@ pub enum Rejection {
     TopicChanged,
     #[error("dedup_max_keys reached: the topic has {max} keys in its window on this broker group")]
     TooManyKeys { max: u64 },
-    #[error("the key belongs to a transaction that is not resolved yet")]
+    #[error("the key belongs to a transaction or a send that is not resolved yet")]
     KeyInTransaction,
     #[error("message {position} has a known key and other content")]
     KeyConflict { position: usize },

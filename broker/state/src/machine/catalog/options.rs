@@ -1,10 +1,11 @@
 //! Sets and reads options.
 
 use proto::admin::{GroupOptions, TopicOptions};
+use proto::v2::MessageType;
 use proto::{ConsumerGroup, Topic};
 
 use super::{Catalog, commands::options::PutTopicOptions};
-use crate::machine::base::{Core, Effect, Outcome, Rejection};
+use crate::machine::base::{Core, Effect, Outcome, Rejection, level};
 use crate::store::{ConsumerGroupId, TopicId};
 
 impl Catalog {
@@ -40,6 +41,22 @@ impl Catalog {
     /// Whether only the offsets of a consumer group are left.
     pub fn is_deleted_group(&self, group: &ConsumerGroup) -> bool {
         self.options_of_group(group).is_some_and(|options| options.deleted)
+    }
+
+    /// Whether the consumer group, which need not exist yet, pops the topic in order.
+    pub(crate) fn receives_in_order(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        feature_level: u32,
+    ) -> bool {
+        if self.groups.id(group).is_some_and(|id| self.groups.config(id).fifo) {
+            return true;
+        }
+
+        feature_level >= level::ORDERED_TOPICS
+            && self.topic(topic).is_some_and(|known| known.config().accepts == [MessageType::Fifo])
+            && !self.options_of_group(group).is_some_and(|options| options.ignore_order)
     }
 
     pub fn options_of_topic(&self, topic: &Topic) -> Option<&TopicOptions> {

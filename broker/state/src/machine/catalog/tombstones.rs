@@ -55,7 +55,7 @@ impl Tombstones {
         &self.by_name
     }
 
-    pub(crate) fn has_topic(&self, name: &str) -> bool {
+    pub fn has_topic(&self, name: &str) -> bool {
         !self.by_name.is_empty() && self.version(Kind::Topic, name) > 0
     }
 

@@ -85,7 +85,8 @@ impl State {
     }
 
     fn refuses_conflicts(&self, topic: TopicId) -> bool {
-        self.deduplication(topic).is_some_and(proto::admin::Deduplication::refuses_conflicts)
+        self.deduplication(topic)
+            .is_some_and(|settings| settings.refuses_conflicts_at(self.core.level))
     }
 
     fn check_conflicts(

@@ -34,7 +34,7 @@ impl PopApplier<'_> {
             Ok(ids) => ids,
             Err(rejection) => return Ok(Outcome::Rejected(rejection)),
         };
-        if !self.catalog.groups.config(group).fifo
+        if !self.catalog.receives_in_order(&c.group, &c.topic, self.core.level)
             && self.catalog.bound_topic(&c.group) != Some(&c.topic)
         {
             return Ok(Outcome::Popped { granted: vec![] });

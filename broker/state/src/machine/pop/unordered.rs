@@ -51,8 +51,8 @@ impl PopApplier<'_> {
             Ok(ids) => ids,
             Err(rejection) => return Ok((Outcome::Rejected(rejection), passed)),
         };
-        if self.catalog.groups.config(group).fifo {
-            // The group became FIFO after this unordered pop was proposed.
+        if self.catalog.receives_in_order(&c.group, &c.topic, self.core.level) {
+            // The subscription became ordered after this unordered pop was proposed.
             return Ok((Outcome::Popped { granted: vec![] }, passed));
         }
 

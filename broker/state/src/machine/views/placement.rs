@@ -54,6 +54,11 @@ impl State {
         self.group(group).is_some_and(|config| config.fifo) || self.locks.has_any(group, topic)
     }
 
+    /// Whether the consumer group's receive calls and pops get the topic's message groups in order.
+    pub fn receives_in_order(&self, group: &ConsumerGroup, topic: &Topic) -> bool {
+        self.catalog.receives_in_order(group, topic, self.level())
+    }
+
     /// Whether the topic takes only FIFO messages, or is marked as ordered.
     pub fn is_ordered_topic(&self, topic: &Topic) -> bool {
         let is_fifo =

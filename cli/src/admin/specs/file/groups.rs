@@ -5,7 +5,7 @@ use proto::{
     ConsumerGroup,
     admin::{ExponentialBackoff, GroupSpec, RetryBackoff},
     lite::AllGroupAttributes,
-    spec::StoredGroup,
+    spec::{Order, StoredGroup},
 };
 
 use super::{
@@ -40,7 +40,6 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<GroupSpec> {
     let mut spec = GroupSpec {
         group: name.to_owned(),
         enabled: optional(node, "enabled", flag)?,
-        fifo: optional(node, "ordered", flag)?,
         max_attempts: optional(node, "retries", retries)?.map(|retries| retries + 1),
         backoff: given(node, "backoff")?.map(backoff).transpose()?,
         broadcast_disabled: disabled("broadcast")?,
@@ -50,6 +49,7 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<GroupSpec> {
         request_modes: table(node, "request_modes")?,
         ..Default::default()
     };
+    spec.set_order(optional(node, "ordered", str::parse)?.unwrap_or(Order::ByTopic));
     spec.request_modes.values_mut().for_each(|mode| mode.make_ascii_uppercase());
     spec.attributes = table(node, "attributes")?;
     Ok(StoredGroup::new(name).changed(&spec, 1)?.spec())

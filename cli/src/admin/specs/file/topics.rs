@@ -22,7 +22,7 @@ use crate::{
     yaml::Node,
 };
 
-const TOPIC_KEYS: [&str; 9] = [
+const TOPIC_KEYS: [&str; 10] = [
     "type",
     "retention",
     "retention_bytes",
@@ -30,6 +30,7 @@ const TOPIC_KEYS: [&str; 9] = [
     "dedup_window",
     "dedup_max_keys",
     "dedup_refuse_conflicts",
+    "dedup_spread",
     "attributes",
     "brokers",
 ];
@@ -98,7 +99,8 @@ fn add_deduplication(node: &Node, spec: &mut TopicSpec) -> Result<()> {
     let key = optional(node, "dedup_key", dedup::parse_key)?.unwrap_or_default();
     let window_ms = optional(node, "dedup_window", dedup::parse_window)?;
     let max_keys = optional(node, "dedup_max_keys", number::<NonZeroU64>)?.map(u64::from);
-    let refuses_conflicts = optional(node, "dedup_refuse_conflicts", flag)?.unwrap_or_default();
+    let refuses_conflicts = optional(node, "dedup_refuse_conflicts", flag)?;
+    let spread = optional(node, "dedup_spread", flag)?.unwrap_or_default();
 
     if key.is_empty() {
         let line = node.line;
@@ -106,11 +108,16 @@ fn add_deduplication(node: &Node, spec: &mut TopicSpec) -> Result<()> {
             window_ms.or(max_keys).is_none(),
             "line {line}: dedup_window and dedup_max_keys need a dedup_key"
         );
-        ensure!(!refuses_conflicts, "line {line}: dedup_refuse_conflicts needs a dedup_key");
+        ensure!(
+            refuses_conflicts != Some(true),
+            "line {line}: dedup_refuse_conflicts needs a dedup_key"
+        );
+        ensure!(!spread, "line {line}: dedup_spread needs a dedup_key");
     } else {
         spec.dedup_window_ms = window_ms.or(Some(DEFAULT_WINDOW_MS));
         spec.dedup_max_keys = max_keys.or(Some(DEFAULT_MAX_KEYS));
-        spec.dedup_refuse_conflicts = Some(refuses_conflicts);
+        spec.dedup_refuse_conflicts = refuses_conflicts.or(Some(key != "id"));
+        spec.dedup_spread = Some(spread);
     }
     spec.dedup_key = Some(key);
     Ok(())

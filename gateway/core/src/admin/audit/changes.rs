@@ -92,6 +92,7 @@ pub(in crate::admin) fn group_changes(spec: &admin::GroupSpec) -> Vec<Change> {
     let flags =
         [spec.broadcast_disabled, spec.retries_disabled, spec.notify_disabled, spec.expire_unread];
     let has_options = flags.iter().any(Option::is_some)
+        || spec.ignore_order()
         || spec.informational.is_some()
         || !spec.request_modes.is_empty();
     let has_attributes = !spec.attributes.is_empty();

@@ -13,15 +13,18 @@ use crate::{
     status::Refusal,
 };
 
+/// The feature level from which a broker group knows `ignore_order`.
+const IGNORE_ORDER_LEVEL: u32 = 12;
+
 impl AdminFanout {
     /// The broker groups that can be reached store it, and the error names the others.
     pub(super) async fn alter_group(
         &self,
         caller: &Caller,
-        change: GroupSpec,
+        mut change: GroupSpec,
         mode: Mode,
     ) -> Result<AlterSpecResponse, Error> {
-        let name = &change.group;
+        let name = &change.group.clone();
         name.parse::<ConsumerGroup>().map_err(|error| Refusal::from(error).to_admin())?;
         let request = ListSpecsRequest { group: name.clone(), ..Default::default() };
         let mut catalogs = Vec::new();
@@ -33,6 +36,10 @@ impl AdminFanout {
                 Ok(catalog) => {
                     if change.expire_unread() {
                         require_expire_unread(&broker, catalog.feature_level)?;
+                    }
+                    // Until then it receives everything concurrently anyway, so a deploy need not fail.
+                    if catalog.feature_level < IGNORE_ORDER_LEVEL {
+                        change.ignore_order = None;
                     }
                     merged.merge(&catalog);
                     catalogs.push((broker, catalog));
@@ -70,8 +77,9 @@ impl AdminFanout {
             ..Default::default()
         };
         if old.spec().fifo() && !spec.fifo() {
+            let exception = if spec.ignore_order() { "" } else { ", except from FIFO topics" };
             response.order_warning = format!(
-                "consumer group {name} stops being ordered, so it can get the messages of a message group in any order"
+                "consumer group {name} stops being ordered, so it can get the messages of a message group in any order{exception}"
             );
         }
         response.group = Some(spec);

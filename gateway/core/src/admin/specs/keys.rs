@@ -101,13 +101,16 @@ impl RouteChange<'_> {
             if named.dedup_refuse_conflicts() {
                 return Err(rejected("dedup_refuse_conflicts needs a dedup key".to_owned()));
             }
+            if named.dedup_spread() {
+                return Err(rejected("dedup_spread needs a dedup key".to_owned()));
+            }
             return Ok(None);
         }
 
-        // It stays absent until it is first turned on, so that the topic's record stays as it is.
-        if named.dedup_refuse_conflicts() || settings.refuses_conflicts.is_some() {
-            settings.refuses_conflicts =
-                named.dedup_refuse_conflicts.or(settings.refuses_conflicts);
+        // Under `id` there are no conflicts, so `false` must not outlast that rule unless it is needed.
+        let is_idle = settings.rule() == Some(DedupRule::Id) && !named.dedup_refuse_conflicts();
+        if !is_idle || settings.refuse_conflicts.is_some() {
+            settings.refuse_conflicts = named.dedup_refuse_conflicts.or(settings.refuse_conflicts);
         }
         if settings.refuses_conflicts() && settings.rule() == Some(DedupRule::Id) {
             return Err(rejected(
@@ -122,7 +125,10 @@ impl RouteChange<'_> {
             or_default(named.dedup_window_ms.unwrap_or(settings.window_ms), DEFAULT_WINDOW_MS);
         settings.max_keys =
             or_default(named.dedup_max_keys.unwrap_or(settings.max_keys), DEFAULT_MAX_KEYS);
-        settings.keeps_queue = self.is_ordered();
+        settings.spread = named
+            .dedup_spread
+            .unwrap_or_else(|| self.old.keys().is_some_and(TopicKeys::has_spread));
+        settings.keeps_queue = !settings.spread || self.is_ordered();
         Ok(Some(settings))
     }
 }

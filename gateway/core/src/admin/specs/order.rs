@@ -173,7 +173,9 @@ pub(super) fn is_marked(topic: &StoredTopic) -> bool {
 pub(super) fn has_lost_mark(remaining: &StoredTopic) -> bool {
     let named = TopicSpec::default();
     let unchanged = RouteChange { old: remaining, new: remaining, named: &named, moves_to: None };
-    keeps_queue(remaining) == Some(true) && !unchanged.is_ordered()
+    remaining.keys().is_some_and(TopicKeys::has_spread)
+        && keeps_queue(remaining) == Some(true)
+        && !unchanged.is_ordered()
 }
 
 /// `None` if the topic does not deduplicate.
@@ -186,7 +188,7 @@ fn lost_order(change: RouteChange<'_>) -> Option<String> {
     let topic = change.new.name();
     if spreads_sends(change.new) && !spreads_sends(change.old) {
         return Some(format!(
-            "deduplication spreads the classic sends of {topic} by key, which reorders those of producers with a queue selector. To keep each in its queue, mark the topic as ordered (mqadmin updateTopic -o true)"
+            "deduplication spreads the classic sends of {topic} by key, which reorders those of producers with a queue selector. To keep each in its queue, turn that off (mqadmin updateTopic --dedupSpread false)"
         ));
     }
 
@@ -195,7 +197,7 @@ fn lost_order(change: RouteChange<'_>) -> Option<String> {
     })
 }
 
-/// An ordered topic keeps a key where its producer sent it, and any other looks only at its owner.
+/// A key lies where its producer sent it, and a topic that spreads its sends looks only at its owner.
 fn lost_keys(change: RouteChange<'_>) -> Option<String> {
     let topic = change.new.name();
     let is_rerouted = keeps_queue(change.old)? && !keeps_queue(change.new)?;

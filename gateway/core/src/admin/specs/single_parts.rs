@@ -159,6 +159,7 @@ impl AdminFanout {
         change.retries_disabled = Some(options.retries_disabled);
         change.notify_disabled = Some(options.notify_disabled);
         change.expire_unread = Some(options.expire_unread);
+        change.ignore_order = Some(options.ignore_order);
         change.informational = Some(options.informational);
         let pulled = options.pull_topics.into_iter().map(|topic| (topic, PULL.to_owned()));
         let popped = options.pop_topics.into_iter().map(|topic| (topic, POP.to_owned()));

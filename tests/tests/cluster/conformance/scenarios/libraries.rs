@@ -27,8 +27,6 @@ pub(super) enum Feature {
     StartsWithoutTopics,
     /// Local retries of ordered messages increment the attempt that the application sees.
     CountsOwnRetries,
-    /// In an ordered group, the messages behind a failed one wait for its retry.
-    WaitsForOwnRetries,
     /// A poll with no wait time still has a deadline that the server can meet.
     PollsWithoutWaiting,
     /// A consumer with a filter that the server refuses fails instead of hanging.
@@ -40,9 +38,7 @@ pub(super) enum Feature {
 pub(super) fn has(language: Language, ability: Feature) -> bool {
     let lacking: &[Language] = match ability {
         Feature::Push | Feature::Recall | Feature::Priority | Feature::ChangeInvisible => &[Rust],
-        Feature::ReportsRefusedAcks
-        | Feature::WaitsForOwnRetries
-        | Feature::StartsWithoutTopics => &[Go],
+        Feature::ReportsRefusedAcks | Feature::StartsWithoutTopics => &[Go],
         // Python takes whole seconds everywhere, Rust for delivery times.
         Feature::Milliseconds => &[Python],
         Feature::ReportsMissingTopics => &[Python],

@@ -118,8 +118,7 @@ pub(super) async fn batch_restarts_at_its_first_unacked_message(env: &TestEnv<'_
 
 pub(super) async fn a_retry_keeps_the_order(env: &TestEnv<'_>) {
     const COUNT: usize = 10;
-    // `large_clients/grpc_outcomes.txt` asserts the order that Go delivers instead.
-    if !has(env.language(), Feature::Push) || !has(env.language(), Feature::WaitsForOwnRetries) {
+    if !has(env.language(), Feature::Push) {
         return;
     }
     let topic = env.topic("retried", MessageType::Fifo).await;

@@ -1,4 +1,4 @@
-//! Selects the messages to propose for a receive call of a FIFO consumer group.
+//! Selects the messages to propose for a receive call that keeps the order.
 //!
 //! Blocks whose deliveries have all expired come first, each from its first message, then new
 //! messages that are not blocked, queue by queue. A queue with a proposal in flight is skipped
@@ -118,7 +118,7 @@ pub(crate) struct OrderedPlan {
     pub(crate) unread: Vec<MessageRef>,
     /// Blocks that this plan delivers completely, so that new messages of them may follow.
     open: BTreeSet<(QueueId, u64)>,
-    /// Blocks with a message that this plan deferred.
+    /// Blocks of which this plan takes no further message.
     passed: BTreeSet<(QueueId, u64)>,
     /// The messages that this plan has passed because they await a hand-over.
     awaiting_handover: usize,
@@ -261,7 +261,8 @@ impl OrderedPlan {
         head: &DueDelivery,
         pick_request: &PickRequest<'_>,
     ) -> Result<DueBlock, Error> {
-        let room = pick_request.messages - self.plan.messages;
+        let room =
+            if pick_request.one_per_block { 1 } else { pick_request.messages - self.plan.messages };
         let block = queues.messages(head, room)?;
 
         let are_all_unwanted =
@@ -331,6 +332,10 @@ impl OrderedPlan {
             let BlockMessage { entry, delivery, .. } = *held;
             let again = FifoRedelivery { offset: entry.offset, delivery, block };
             self.pick(queue, queues.next(queue)).again.push(again);
+            if pick_request.one_per_block && is_delivered && !is_unwanted(&entry, pick_request) {
+                self.passed.insert((queue, block));
+                return;
+            }
             if ready.complete && number + 1 == count {
                 self.open.insert((queue, block));
             }
@@ -390,7 +395,11 @@ impl OrderedPlan {
                 }
                 fresh.append(&mut passed);
                 fresh.push(FifoFresh { offset: entry.offset, block, deliver: true });
-                self.open.insert((queue, block));
+                if pick_request.one_per_block {
+                    self.passed.insert((queue, block));
+                } else {
+                    self.open.insert((queue, block));
+                }
                 to = entry.offset.next();
             } else {
                 self.passed.insert((queue, block));
@@ -528,7 +537,14 @@ mod tests {
     fn pick_request(messages: usize) -> PickRequest<'static> {
         let first = QueueId(0);
         let filter_state = FilterState::All;
-        PickRequest { first, messages, bytes: u64::MAX, filter_state, now: Timestamp(0) }
+        PickRequest {
+            first,
+            messages,
+            one_per_block: false,
+            bytes: u64::MAX,
+            filter_state,
+            now: Timestamp(0),
+        }
     }
 
     fn run_plan(queues: &Fake, messages: usize) -> Option<FifoPick> {

@@ -24,7 +24,14 @@ fn plan(script: &Script, first: u32, filter_state: FilterState<'_>) -> OrderedPl
         QueueView { state, tier: None, group, topic, skipped, sweeps, gate: None, sieve: None };
     let first = QueueId(first);
     let now = Timestamp(0);
-    let request = PickRequest { first, messages: 32, bytes: u64::MAX, filter_state, now };
+    let request = PickRequest {
+        first,
+        messages: 32,
+        one_per_block: false,
+        bytes: u64::MAX,
+        filter_state,
+        now,
+    };
     let reserved = ReservedOffsets::default();
     let inspected = InspectedMessages::default();
     plan_in_order(&queues, &reserved, &inspected, &request).unwrap()

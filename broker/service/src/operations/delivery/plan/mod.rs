@@ -13,6 +13,7 @@ pub(crate) mod redeliveries;
 #[cfg(test)]
 mod redeliveries_test;
 pub(crate) mod skipped;
+pub(crate) mod survivals;
 pub(crate) mod suspects;
 pub(crate) mod unordered;
 

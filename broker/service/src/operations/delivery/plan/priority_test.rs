@@ -60,7 +60,7 @@ proptest! {
         batch in 1..12_usize,
     ) {
         let topic = Topic(counts);
-        let pick_request = PickRequest { first: HIGHEST_FIRST, messages: batch, bytes: 1000, filter_state: FilterState::All, now: Timestamp(0) };
+        let pick_request = PickRequest { first: HIGHEST_FIRST, messages: batch, one_per_block: false, bytes: 1000, filter_state: FilterState::All, now: Timestamp(0) };
         let mut taken = Vec::new();
         for pick in plan(&topic, &ReservedOffsets::default(), &pick_request).unwrap().take_picks() {
             let offsets = pick.again.iter().map(|again| again.offset).chain(pick.fresh);

@@ -112,14 +112,12 @@ impl OrderedQueues for QueueView<'_> {
     ) -> Vec<DueDelivery> {
         let Self { state, group, topic, .. } = *self;
         let readiness = &|due: &DueDelivery| self.readiness(due, leaves);
-        let most = self.sieve.map_or(most, |sieve| sieve.search_size(most));
-        let mut found =
+        let found =
             Search { state, group, topic, now, most, by_priority, readiness }.run(self.sweeps);
 
         if found.is_sweeping {
             self.skipped.misses.lock().is_sweeping = true;
         }
-        found.ready.retain(|due| self.shows(due));
         found.ready
     }
 
@@ -192,7 +190,7 @@ impl QueueView<'_> {
             Readiness::Unavailable
         } else if self.is_deferred_for_handover(due) {
             Readiness::Deferred
-        } else if leaves.is_some_and(is_left) {
+        } else if leaves.is_some_and(is_left) || !self.shows(due) {
             Readiness::Unavailable
         } else {
             Readiness::Ready

@@ -1,9 +1,9 @@
 //! Finds the due redeliveries of a subscription, also behind many that are unavailable.
 //!
-//! Messages stay due while tiered storage fails, or while they wait for another member of an ordered
-//! rollout. Others must pass them. A search holds the state's lock, so it passes only a window of
-//! them from the start of the list. It then reads one more window, where the subscription's last
-//! search stopped. The searches thus sweep the whole list together.
+//! Messages stay due while tiered storage fails, while they wait for another member of an ordered
+//! rollout, or while they are suspects. Others must pass them. A search holds the state's lock, so it
+//! passes only a window of them from the start of the list. It then reads one more window, where the
+//! subscription's last search stopped. The searches thus sweep the whole list together.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -29,7 +29,7 @@ pub(super) enum Readiness {
     Ready,
     /// It awaits a hand-over, which has its own limit on such messages.
     Deferred,
-    /// It cannot be read, or only another member wants it.
+    /// It cannot be read, only another member wants it, or it belongs in another response.
     Unavailable,
 }
 

@@ -1,6 +1,7 @@
 //! Keeps a message that crashes its consumer from using up the attempts of its neighbours.
 //!
-//! A *suspect* is a message that has few attempts left, and whose last one ended without an answer.
+//! A *suspect* is a message that has few attempts left, and whose last one ended without an answer,
+//! unless a consumer has evidently survived it ([`super::survivals`]).
 //! Suspects come in responses of their own: one, then two, then four, and so on until the responses
 //! are full again. A last attempt is made alone. See decision 63. Uses no clock and no lock.
 
@@ -197,8 +198,6 @@ pub(crate) struct Sieve<'a> {
     allowance: Allowance,
     /// With this, only the suspects that may share a response of this size pass.
     only_suspects: Option<usize>,
-    /// How many due messages the planners have asked for.
-    searched: Cell<usize>,
     has_met_suspect: Cell<bool>,
     left_out: Cell<Option<LeftOut>>,
 }
@@ -210,7 +209,6 @@ impl<'a> Sieve<'a> {
             suspicion,
             allowance,
             only_suspects: None,
-            searched: Cell::new(0),
             has_met_suspect: Cell::new(false),
             left_out: Cell::new(None),
         }
@@ -230,13 +228,6 @@ impl<'a> Sieve<'a> {
 
     pub(super) fn passes_new_messages(&self) -> bool {
         self.only_suspects.is_none()
-    }
-
-    /// How many due messages to search for. A small response of suspects must reach those that the
-    /// plan of the other messages has left out.
-    pub(super) fn search_size(&self, asked: usize) -> usize {
-        self.searched.set(self.searched.get().max(asked));
-        self.searched.get()
     }
 
     pub(super) fn passes(&self, state: &State, due: &DueDelivery) -> bool {

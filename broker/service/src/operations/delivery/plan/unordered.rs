@@ -80,6 +80,8 @@ pub(crate) struct PickRequest<'a> {
     pub(crate) first: QueueId,
     /// Maximum number of messages.
     pub(crate) messages: usize,
+    /// An ordered plan takes only one message of each message group.
+    pub(crate) one_per_block: bool,
     /// Maximum bytes. A single message may exceed it.
     pub(crate) bytes: u64,
     /// Selects the messages.
@@ -354,6 +356,7 @@ mod tests {
 
     fn pick_request(messages: usize) -> PickRequest<'static> {
         PickRequest {
+            one_per_block: false,
             first: QueueId(0),
             messages,
             bytes: u64::MAX,

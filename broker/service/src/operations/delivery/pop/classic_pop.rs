@@ -35,6 +35,7 @@ impl DeliveryOps {
             batch: (request.max_messages as usize).clamp(1, limits::RECEIVE_BATCH),
             invisible: invisible_duration(false, invisible, INVISIBLE_MIN)?,
             auto_renew: false,
+            reorders_batches: true,
             attempt_id: None,
             call: None,
             wait_until: now + pulling_time(wait, deadline.saturating_duration_since(now)),

@@ -160,6 +160,7 @@ impl DeliveryOps {
         PickRequest {
             first,
             messages: poll.batch,
+            one_per_block: false,
             bytes: self.replica.response_allowance(),
             filter_state,
             now: self.view.now(),
@@ -186,9 +187,6 @@ impl DeliveryOps {
         self.may_consume(poll, config.as_ref())?;
         self.quotas.check_quotas(poll.consumer())?;
         let subscription = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
-        if let Some(config) = &config {
-            self.warn_of_unordered_group(poll, config);
-        }
         if config.map_or(Ok(false), |config| self.is_lite_poll(poll, &config))? {
             return Box::pin(self.find_lite(poll, &subscription)).await;
         }
@@ -258,7 +256,7 @@ impl DeliveryOps {
                 return Ok(None);
             }
             let next_scan = Instant::now() + ORDERED_ROLLOUT_INTERVAL;
-            let is_ordered_rollout = skipped.rollout().is_some() && self.is_fifo_group(poll);
+            let is_ordered_rollout = skipped.rollout().is_some() && self.receives_in_order(poll);
             if is_ordered_rollout && next_scan < flush_at {
                 // A timeout leads to the next scan too.
                 let _ = tokio::time::timeout_at(next_scan.into(), wait.woken()).await;
@@ -333,7 +331,7 @@ impl DeliveryOps {
         let interests = Interests::new(Some(&poll.filter), skipped.rollout().map(Arc::as_ref));
 
         skipped.misses.clear();
-        let found = if self.is_fifo_group(poll) {
+        let found = if self.receives_in_order(poll) {
             self.try_take_in_order(poll, subscription, &interests, skipped).await
         } else {
             self.try_take_unordered(poll, subscription, &interests, skipped).await

@@ -7,19 +7,18 @@ use std::{collections::HashSet, future::poll_fn, sync::Arc, task::Poll};
 
 use commitlog::position::LogOffset;
 use gateway_core::run_blocking;
-use proto::{QueueId, classic::Message, clock::millis, tag_hash, v2::MessageType};
+use proto::{QueueId, classic::Message, clock::millis, tag_hash};
 
 use super::filter::is_prefiltered;
 use super::filter_state::FilterState;
 use super::receive::PendingPop;
 use super::reservations::{QueueReservation, ReservationTable, ReservedOffsets};
-use crate::machine::{Command, FifoPick, MessageRef, PopFifo, TopicConfig};
+use crate::machine::{Command, FifoPick, MessageRef, PopFifo, State};
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::plan::fifo::{InspectedMessages, plan_in_order};
 use crate::operations::delivery::plan::skipped::Skipped;
 use crate::operations::delivery::plan::unordered::Plan;
 use crate::operations::messages::{Interests, ReceiveRequest, WantedBy};
-use crate::replica::incidents::{Cause, Incident};
 use crate::replica::{Error, SubscriptionKey};
 
 /// Maximum rounds of reading before a call proposes the messages it has found.
@@ -131,7 +130,8 @@ impl DeliveryOps {
                     self.propose_in_order(context, poll, &table, &mut reserved, vec![], vec![]);
                 return Poll::Ready(Ok(ScanResult::PendingPop(pending_pop(Plan::default()))));
             }
-            let pick_request = self.pick_request(poll, first, filter_state);
+            let mut pick_request = self.pick_request(poll, first, filter_state);
+            pick_request.one_per_block = self.reorders_batches(poll);
             let plan = self.plan_receive(
                 poll,
                 skipped,
@@ -193,26 +193,14 @@ impl DeliveryOps {
         move |plan| Box::new(PendingPop::new(proposal, first, reservation, plan, true))
     }
 
-    /// Reports a consumer group that receives from a FIFO topic without being ordered.
-    pub(super) fn warn_of_unordered_group(&self, poll: &ReceiveRequest, topic: &TopicConfig) {
-        if topic.accepts != [MessageType::Fifo] || self.is_fifo_group(poll) {
-            return;
-        }
-
-        let ReceiveRequest { group, topic, .. } = poll;
-        let incident = Incident::new(Cause::UnorderedGroup, Some(topic), None);
-        if self.replica.incidents.note(group, incident, &"").is_some() {
-            let remedy = format!("mqadmin updateSubGroup -g {group} -o true");
-            tracing::warn!(
-                %group, %topic, remedy,
-                "a consumer group that is not ordered reads a FIFO topic; its messages can overtake \
-                 each other"
-            );
-        }
+    pub(super) fn receives_in_order(&self, poll: &ReceiveRequest) -> bool {
+        self.view.read(|state| state.receives_in_order(&poll.group, &poll.topic))
     }
 
-    /// Whether the consumer group is FIFO.
-    pub(super) fn is_fifo_group(&self, poll: &ReceiveRequest) -> bool {
-        self.view.consumer_group(&poll.group).is_some_and(|config| config.fifo)
+    /// Whether the client may process the messages of a response at the same time. A push consumer
+    /// does unless its whole consumer group is ordered.
+    fn reorders_batches(&self, poll: &ReceiveRequest) -> bool {
+        let is_ordered = |state: &State| state.group(&poll.group).is_some_and(|config| config.fifo);
+        poll.reorders_batches || (poll.auto_renew && !self.view.read(is_ordered))
     }
 }

@@ -14,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::{QueueId, QueueOffset};
 
 use crate::operations::clients::Names;
+use crate::operations::delivery::plan::survivals::Survivals;
 use crate::operations::delivery::plan::suspects::Course;
 use crate::replica::SubscriptionKey;
 
@@ -29,13 +30,13 @@ pub struct ReservationTable {
     reserved: Mutex<ReservedOffsets>,
 }
 
-/// The reserved offsets, the queue at which the next call starts, and the course through the
-/// suspects.
+/// The reserved offsets, the queue at which the next call starts, and what is known of suspects.
 #[derive(Debug, Default)]
 pub struct ReservedOffsets {
     queues: BTreeMap<QueueId, ReservedQueue>,
     turn: u32,
     pub(crate) course: Course,
+    pub(crate) survivals: Survivals,
 }
 
 #[derive(Debug, Default)]

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use proto::{ClientId, Timestamp};
 
+use super::receive::Delivered;
 use super::reservations::ReservedOffsets;
 use crate::machine::subscriptions::keys::in_flight::Delivery;
 use crate::machine::{DueDelivery, DuePosition, State};
@@ -12,13 +13,14 @@ use crate::monitoring::guards::Guard;
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::plan::QueueView;
 use crate::operations::delivery::plan::skipped::Skipped;
+use crate::operations::delivery::plan::survivals::Survivals;
 use crate::operations::delivery::plan::suspects::{
     LeftOut, NextAttempt, OUTAGE_MESSAGES, Progress, SUSPECT_ATTEMPTS, SUSPECT_FROM_ATTEMPT, Sieve,
     Watched,
 };
 use crate::operations::delivery::plan::unordered::{PickRequest, Plan, Planned};
 use crate::operations::messages::ReceiveRequest;
-use crate::replica::Error;
+use crate::replica::{Error, SubscriptionKey};
 
 /// How often a call scans while suspects wait for its client's answer. An answer wakes no call.
 pub(super) const ANSWER_INTERVAL: Duration = Duration::from_millis(20);
@@ -37,9 +39,18 @@ impl DeliveryOps {
     ) -> Result<Option<P>, Error> {
         let reports_failures = poll.auto_renew || skipped.is_classic;
         let is_on = self.replica.is_on(Guard::PoisonMessages);
+        self.examine_responses(poll, &mut reserved.survivals);
+        let mut must_answer = self.settle(poll, reserved, reports_failures, pick_request.now);
+        skipped.awaits_answer = false;
+
+        let survivals = &reserved.survivals;
         let has_survived = Cell::new(false);
         let suspicion = |state: &State, due: &DueDelivery| {
             let attempt = next_attempt(state, poll, due).filter(|_| is_on)?;
+            if survivals.is_survived((due.queue, due.offset)) {
+                return None;
+            }
+
             let (delivery, holder) =
                 state.held_delivery(&poll.group, &poll.topic, due.queue, due.offset)?;
             if reports_failures {
@@ -50,8 +61,6 @@ impl DeliveryOps {
             has_survived.set(has_survived.get() || *holder == poll.client);
             Some(attempt)
         };
-        let mut must_answer = self.settle(poll, reserved, reports_failures, pick_request.now);
-        skipped.awaits_answer = false;
 
         let sieve = Sieve::of_others(&suspicion, reserved.course.allowance());
         let plan_others = |queues: &QueueView<'_>| planner(queues, reserved, pick_request);
@@ -117,6 +126,35 @@ impl DeliveryOps {
             let reason = format_args!("offset {offset} of queue {queue} got no answer again");
             self.replica.report_guard(Guard::PoisonMessages, poll.consumer(), &reason);
         }
+    }
+
+    /// Keeps a response to a simple consumer, whose acknowledgements will show what it has survived.
+    pub(crate) fn note_simple_response(&self, poll: &ReceiveRequest, delivered: &[Delivered]) {
+        let handles = delivered.iter().map(|delivered| delivered.outgoing.handle);
+        let messages = handles.map(|handle| (handle.queue, handle.offset)).collect();
+
+        let subscription = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
+        let table = self.reservations.at(&subscription);
+        table.lock().survivals.note_response(
+            &poll.client,
+            messages,
+            poll.invisible,
+            Instant::now(),
+        );
+    }
+
+    fn examine_responses(&self, poll: &ReceiveRequest, survivals: &mut Survivals) {
+        let now = Instant::now();
+        if !survivals.has_due_response(&poll.client, now) {
+            return;
+        }
+
+        self.view.read(|state| {
+            let is_in_flight = |(queue, offset)| {
+                state.held_delivery(&poll.group, &poll.topic, queue, offset).is_some()
+            };
+            survivals.examine(&poll.client, is_in_flight, now);
+        });
     }
 
     /// Whether a consumer has moved the end of its delivery. The members of a consumer group are taken

@@ -34,7 +34,7 @@ impl Generator<'_> {
             settings.key = self.one_of(["id", "id", "keys"]).to_owned();
             settings.window_ms = self.u64(60_000);
             settings.max_keys = self.u64(6);
-            settings.refuses_conflicts = self.one_in(3).then_some(true);
+            settings.refuse_conflicts = self.one_in(3).then_some(true);
         }
         let broker = config.placement.first()?.0.clone();
         self.one_in(2).then(|| RouteKeys { broker, encoded: keys.encode_to_vec().into() })
