@@ -1,6 +1,7 @@
 //! One request in flight: its fields, its caller, and access to its leader.
 
 use std::{
+    fmt::Display,
     net::SocketAddr,
     str::FromStr,
     sync::Arc,
@@ -14,6 +15,7 @@ use gateway_core::{
     auth::Access,
     capacity::{PollKind, PollShare},
     remoting::{Completed, RemotingRoute, address_at},
+    status::refusals::Refused,
     status::remoting::{Rejection, ResponseStatus},
 };
 use proto::{
@@ -98,6 +100,14 @@ pub(super) fn store_host(
     routed.unwrap_or(connection.local)
 }
 
+fn log_refusal(connection: &Connection, request: i32, group: Option<&str>, rejection: &Rejection) {
+    if rejection.is_worth_logging() {
+        let request = code::name_of(request);
+        let peer = Some(connection.peer);
+        Refused { request, code: rejection.code, reason: &rejection.remark, group, peer }.log();
+    }
+}
+
 /// Whether a broker name is the made-up one under which clients know the queues of static topics.
 fn is_logical(broker_name: &str) -> bool {
     broker_name.starts_with("__syslo__")
@@ -109,11 +119,14 @@ impl Call {
     }
 
     /// Parses an optional field.
-    pub(super) fn optional<T: FromStr>(&self, name: &str) -> Result<Option<T>, Rejection> {
+    pub(super) fn optional<T: FromStr<Err: Display>>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, Rejection> {
         self.field(name).optional()
     }
 
-    pub(super) fn required<T: FromStr>(&self, name: &str) -> Result<T, Rejection> {
+    pub(super) fn required<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Rejection> {
         self.field(name).required()
     }
 
@@ -280,8 +293,21 @@ impl Call {
 
     /// Sends the response, unless the request is one-way.
     pub(super) fn respond(&self, outcome: Outcome) {
+        if let Err(rejection) = &outcome {
+            self.log_refusal(rejection);
+        }
+
         let access = self.caller.access.as_ref();
         ReplyTo::of(self).respond(&self.server, &self.connection, access, outcome);
+    }
+
+    pub(super) fn log_refusal(&self, rejection: &Rejection) {
+        log_refusal(
+            &self.connection,
+            self.frame.code,
+            self.frame.field("consumerGroup"),
+            rejection,
+        );
     }
 
     /// For a request whose successful response is written elsewhere.
@@ -324,6 +350,9 @@ impl DetachedCall {
 
     /// See [`Call::respond`].
     pub(super) fn respond(&self, outcome: Outcome) {
+        if let Err(rejection) = &outcome {
+            log_refusal(&self.connection, self.reply_to.code, None, rejection);
+        }
         self.reply_to.respond(&self.server, &self.connection, self.access.as_deref(), outcome);
     }
 

@@ -23,7 +23,6 @@ use proto::{
     v2::FilterExpression,
 };
 use tokio::{sync::watch, time::timeout};
-use tracing::warn;
 
 use super::connection::Connection;
 
@@ -33,8 +32,6 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const NEXT_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(35);
 /// How long a heartbeat waits until it is announced to its leaders.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
-/// At most one refused heartbeat is logged in this interval.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum bytes of all registrations: they must fit in one announcement.
 const CLIENTS_BYTES: usize = GRPC_BYTES / 2;
 /// Maximum bytes of one connection's registration: its groups, topics and filters.
@@ -86,8 +83,6 @@ struct Table {
     /// By broker group: the connections that changed since its last announcement.
     changed: HashMap<BrokerName, HashSet<u64>>,
     sequence: u64,
-    /// When a refused heartbeat was last logged, and how many were refused since.
-    warned: Option<(Instant, u64)>,
 }
 
 #[derive(Debug)]
@@ -116,7 +111,6 @@ impl Clients {
                 bytes: Shares::new(CLIENTS_BYTES),
                 changed: HashMap::new(),
                 sequence: 0,
-                warned: None,
             }),
             version: watch::Sender::new(0),
             announced: watch::Sender::default(),
@@ -190,21 +184,6 @@ impl Clients {
             self.note_change(table, connection.id);
         }
         Ok(())
-    }
-
-    /// Logs a refused heartbeat, rate-limited because every client repeats it.
-    pub(super) fn warn_of_refusal(&self, connection: &Connection, rejection: &Rejection) {
-        let suppressed = match &mut self.lock().warned {
-            Some((at, suppressed)) if at.elapsed() < WARNING_INTERVAL => return *suppressed += 1,
-            warned => warned.replace((Instant::now(), 0)).map_or(0, |(_, suppressed)| suppressed),
-        };
-        // The remark of a response is bounded.
-        let peer = connection.peer;
-        let reason = Frame::from(rejection.clone()).remark;
-        warn!(
-            %peer, ?reason, suppressed,
-            "heartbeat of a classic client refused; its consumers get no queues"
-        );
     }
 
     pub(super) fn remove(&self, connection: u64) {
@@ -315,6 +294,19 @@ impl Clients {
 
         let counts = entry.client.consumers.iter().map(|consumer| consumer.subscriptions.len());
         u32::try_from(counts.sum::<usize>()).unwrap_or(u32::MAX)
+    }
+
+    /// The topics in the last heartbeat on a connection, without those of retries and dead letters.
+    pub(super) fn topics(&self, connection: u64, group: Option<&ConsumerGroup>) -> Vec<Topic> {
+        let table = self.lock();
+        let Some(entry) = table.entries.get(&connection) else { return Vec::new() };
+
+        let is_wanted =
+            |consumer: &&Consumer| group.is_none_or(|group| group.as_str() == consumer.group);
+        let consumers = entry.client.consumers.iter().filter(is_wanted);
+        let subscriptions = consumers.flat_map(|consumer| &consumer.subscriptions);
+        let topics = subscriptions.filter_map(|subscription| subscription.topic.parse().ok());
+        topics.filter(|topic| !proto::queues::is_internal(topic)).collect()
     }
 
     /// A subscription in the last heartbeat on a connection.

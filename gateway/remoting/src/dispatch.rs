@@ -95,7 +95,7 @@ impl Dispatcher {
         if let Some(access) = call.caller.access.as_mut().filter(|access| !access.is_known())
             && let Err(denial) = access.authorize(format!("Request{}", call.frame.code), Vec::new())
         {
-            return finish(&call, Err(denial.into()));
+            return finish(&call, Err(explain(denial, header)));
         }
         if let Some(probation) = self.probation.take() {
             probation.end();
@@ -154,12 +154,26 @@ impl Dispatcher {
     }
 }
 
+/// Go signs a property as it is, and then replaces its bytes that are not UTF-8.
+fn explain(denial: Denial, header: &Header) -> Rejection {
+    let is_garbled = denial == Denial::WrongCredentials
+        && header.pairs().any(|(_, value)| value.contains(char::REPLACEMENT_CHARACTER));
+
+    let mut rejection = Rejection::from(denial);
+    if is_garbled {
+        rejection.remark += ". The likely cause is a tag, key or property that is not UTF-8, such as \
+                             GBK: it has changed since it was signed. Convert it to UTF-8";
+    }
+    rejection
+}
+
 fn finish(call: &Call, outcome: Outcome) {
     match outcome {
         Err(rejection) if would_be_misread(&call.frame, &rejection) => {
             let code = call.frame.code;
             let peer = call.caller.peer;
             debug!(code, %peer, ?rejection, "request left to time out");
+            call.log_refusal(&rejection);
         }
         outcome => call.respond(outcome),
     }

@@ -1,6 +1,6 @@
 //! Parses one field of a request's header, with errors that name the field.
 
-use std::str::FromStr;
+use std::{fmt::Display, str::FromStr};
 
 use gateway_core::status::remoting::Rejection;
 
@@ -11,13 +11,14 @@ pub(super) struct Field<'a> {
 }
 
 impl Field<'_> {
-    pub(super) fn optional<T: FromStr>(self) -> Result<Option<T>, Rejection> {
+    pub(super) fn optional<T: FromStr<Err: Display>>(self) -> Result<Option<T>, Rejection> {
         let Self { name, value } = self;
-        let invalid = |text| Rejection::invalid(format!("the field {name} is invalid: {text:?}"));
-        value.map(|text| text.parse().map_err(|_| invalid(text))).transpose()
+        let invalid =
+            |text, why| Rejection::invalid(format!("the field {name} is invalid: {text:?}: {why}"));
+        value.map(|text| text.parse().map_err(|why| invalid(text, why))).transpose()
     }
 
-    pub(super) fn required<T: FromStr>(self) -> Result<T, Rejection> {
+    pub(super) fn required<T: FromStr<Err: Display>>(self) -> Result<T, Rejection> {
         self.optional()?
             .ok_or_else(|| Rejection::invalid(format!("the field {} is missing", self.name)))
     }

@@ -8,7 +8,13 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use proto::{ConsumerGroup, classic::Consumer, clock::millis, hop_rpc::Reader, tag_hash};
+use proto::{
+    ConsumerGroup, Timestamp, Topic,
+    classic::Consumer,
+    clock::{millis, wall_now},
+    hop_rpc::Reader,
+    tag_hash,
+};
 
 use super::clients::NEXT_HEARTBEAT_TIMEOUT;
 
@@ -27,6 +33,8 @@ struct Known {
     client: u64,
     /// The reader of each consumer group in the heartbeats.
     readers: HashMap<String, Reader>,
+    /// When each broadcasting push consumer first reported each of its topics.
+    broadcasts: HashMap<(ConsumerGroup, Topic), Timestamp>,
     /// The first and the last of the current run of requests for other consumer groups.
     unidentified: Option<(Instant, Instant)>,
 }
@@ -46,6 +54,7 @@ impl Identity {
         let mut known = self.known();
         known.client = tag_hash(client_id);
         known.readers.clear();
+        let earlier = std::mem::take(&mut known.broadcasts);
 
         for consumer in consumers {
             let mut reader = self.reader_with(known.client);
@@ -54,7 +63,23 @@ impl Identity {
             reader.shares_offsets =
                 consumer.consume_type == "CONSUME_ACTIVELY" && !reader.broadcasts;
             known.readers.insert(consumer.group.clone(), reader);
+
+            if reader.broadcasts && reader.is_push {
+                for subscription in &consumer.subscriptions {
+                    let names = consumer.group.parse().ok().zip(subscription.topic.parse().ok());
+                    let Some(names) = names else { continue };
+                    let since = earlier.get(&names).copied().unwrap_or_else(wall_now);
+                    known.broadcasts.insert(names, since);
+                }
+            }
         }
+    }
+
+    /// The broadcasting push consumers of a topic, and since when each has subscribed to it.
+    pub(super) fn broadcasts(&self, topic: &Topic) -> Vec<(ConsumerGroup, Timestamp)> {
+        let known = self.known();
+        let of_topic = known.broadcasts.iter().filter(|((_, subscribed), _)| subscribed == topic);
+        of_topic.map(|((group, _), since)| (group.clone(), *since)).collect()
     }
 
     /// The reader of a lookup, which names no consumer group.

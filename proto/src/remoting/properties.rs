@@ -1,5 +1,7 @@
 //! The properties of a message as one text: `name \x01 value \x02`, repeated.
 
+use std::borrow::Cow;
+
 pub const UNIQ_KEY: &str = "UNIQ_KEY";
 pub const TAGS: &str = "TAGS";
 pub const KEYS: &str = "KEYS";
@@ -25,6 +27,10 @@ pub const REPLY_TO_CLIENT: &str = "REPLY_TO_CLIENT";
 pub const CLUSTER: &str = "CLUSTER";
 pub const REGION: &str = "MSG_REGION";
 pub const TRACE_ON: &str = "TRACE_ON";
+/// Clients add it to each message that they pull.
+pub(super) const MAX_OFFSET: &str = "MAX_OFFSET";
+/// The receipt of a popped message.
+pub(super) const POP_CHECKPOINT: &str = "POP_CK";
 /// The only value of [`REGION`].
 pub const DEFAULT_REGION: &str = "DefaultRegion";
 
@@ -37,6 +43,21 @@ pub(super) const RECORD_BYTES: usize = i16::MAX as usize;
 pub fn parse(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let pairs = text.split(AFTER_VALUE).filter_map(|pair| pair.split_once(AFTER_NAME));
     pairs.filter(|(name, value)| !name.is_empty() && !value.is_empty())
+}
+
+/// Removes the marks of a transaction from a received message that another producer group passes on.
+/// That producer has begun no transaction, and would never commit it.
+pub fn without_ended_transaction<'a>(text: &'a str, producer_group: &str) -> Cow<'a, str> {
+    let is_foreign = !producer_group.is_empty()
+        && parse(text).any(|(name, value)| name == PRODUCER_GROUP && value != producer_group);
+    if !is_foreign || !parse(text).any(|(name, _)| [MAX_OFFSET, POP_CHECKPOINT].contains(&name)) {
+        return text.into();
+    }
+
+    let is_kept = |pair: &&str| {
+        !matches!(pair.split_once(AFTER_NAME), Some((TRANSACTION | PRODUCER_GROUP, _)))
+    };
+    text.split_inclusive(AFTER_VALUE).filter(is_kept).collect::<String>().into()
 }
 
 /// Appends a property, unless it is empty, would be read as several, or does not fit a record.

@@ -30,6 +30,10 @@ const STORE_HOST_V6: i32 = 0x20;
 const MAGIC: u32 = 0xdaa3_20a7;
 /// The magic of records with a two-byte topic length.
 const MAGIC_LONG_TOPIC: u32 = 0xdaa3_20ab;
+/// Java decodes a body of length 0 as `null`, but this one as empty.
+const EMPTY_ZLIB: &[u8] = &[0x78, 0x9c, 0x03, 0, 0, 0, 0, 1];
+/// In sysFlag: compressed, by default with zlib.
+const COMPRESSED: i32 = 0x1;
 const UNKNOWN_HOST: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// The fields that the access point adds to a message.
@@ -130,7 +134,11 @@ struct Record<'a> {
 impl Record<'_> {
     fn write(&self, out: &mut Vec<u8>) -> Result<(), Malformed> {
         let bit = |set: bool, bit: i32| if set { bit } else { 0 };
-        let sys_flag = self.compression & COMPRESSION_BITS
+        let (compression, body) = match self.body {
+            [] => (COMPRESSED, EMPTY_ZLIB),
+            body => (self.compression, body),
+        };
+        let sys_flag = compression & COMPRESSION_BITS
             | bit(self.is_committed, COMMITTED)
             | bit(self.born.1.ip().to_canonical().is_ipv6(), BORN_HOST_V6)
             | bit(self.stored.1.ip().to_canonical().is_ipv6(), STORE_HOST_V6);
@@ -139,7 +147,7 @@ impl Record<'_> {
         let start = out.len();
         out.put_u32(0);
         out.put_u32(if short_topic.is_ok() { MAGIC } else { MAGIC_LONG_TOPIC });
-        out.put_u32(crc32fast::hash(self.body) & 0x7fff_ffff);
+        out.put_u32(crc32fast::hash(body) & 0x7fff_ffff);
         out.put_i32(self.queue);
         out.put_i32(self.flag);
         out.put_i64(self.offset);
@@ -151,8 +159,8 @@ impl Record<'_> {
         }
         out.put_i32(self.reconsume_times);
         out.put_u64(0);
-        out.put_u32(length(self.body.len())?);
-        out.put_slice(self.body);
+        out.put_u32(length(body.len())?);
+        out.put_slice(body);
         match short_topic {
             Ok(length) => out.put_i8(length),
             Err(_) => out.put_u16(length(self.topic.len())?),

@@ -21,9 +21,9 @@ use crate::{
 /// Set on delivery, by the server or the client; a forwarded message must not keep them.
 const TRANSIENT: [&str; 7] = [
     "MIN_OFFSET",
-    "MAX_OFFSET",
+    properties::MAX_OFFSET,
     "CONSUME_START_TIME",
-    "POP_CK",
+    properties::POP_CHECKPOINT,
     properties::CLUSTER,
     properties::REGION,
     properties::TRACE_ON,

@@ -264,10 +264,13 @@ async fn run(
         Operation::Relayed(relayed) => broker.clients.classic.relayed(relayed),
         Operation::Describe(topic) => {
             response.auto_create_queues = broker.catalog.auto_create_queues();
-            let readable = |topic| {
-                broker.view().read(|state| Some(state.topic(&topic)?.queue_config().counts.read))
-            };
-            response.readable_queues = topic.parse().ok().and_then(readable).unwrap_or_default();
+            if let Ok(topic) = topic.parse() {
+                let readable = broker
+                    .view()
+                    .read(|state| Some(state.topic(&topic)?.queue_config().counts.read));
+                response.readable_queues = readable.unwrap_or_default();
+                response.future_queues = broker.catalog.future_queues(&topic);
+            }
         }
         Operation::GroupsOf(topic) => response.groups = groups_of(broker, &topic.parse()?),
     }

@@ -194,18 +194,39 @@ pub(crate) async fn running_info(call: &mut Call) -> Outcome {
     let client_id: String = call.required("clientId")?;
     call.set_timeout(RUNNING_INFO_TIMEOUT);
     let grpc = describe_clients(call, &call.any_broker_group().await?, group.as_str()).await?;
-    if grpc.clients.iter().any(|member| member.client_id == client_id) {
-        return Err(Rejection::failed(format!(
-            "consumer {client_id} is a gRPC client, which reports no running info"
-        )));
-    }
+    let grpc_member = grpc.clients.into_iter().find(|member| member.client_id == client_id);
     call.authorize("GetConsumerRunningInfo", [Permission::group(group.as_str(), Actions::GET)])?;
+    if let Some(member) = grpc_member {
+        return grpc_running_info(call, as_classic(member));
+    }
+
     let names = ["consumerGroup", "clientId", "jstackEnable"].into_iter();
     let fields = names
         .filter_map(|name| Some((name.to_owned(), call.frame.field(name)?.to_owned())))
         .collect();
     let request = classic::Frame { code: call.frame.code, fields, ..Default::default() };
     relay_to_member(call, &call.any_broker_group().await?, &group, client_id, request).await
+}
+
+/// A gRPC client reports nothing, so this has only what it has registered.
+fn grpc_running_info(call: &Call, client: Client) -> Outcome {
+    if call.text("jstackEnable").eq_ignore_ascii_case("true") {
+        let id = &client.client_id;
+        return Err(Rejection::failed(format!(
+            "consumer {id} is a gRPC client, which reports no threads"
+        )));
+    }
+
+    let consume_type = client.consumers.first().map(|consumer| consumer.consume_type.clone());
+    let subscriptions: Vec<_> = subscriptions(&[client]).into_values().collect();
+    Ok(json(&json!({
+        "properties": {
+            "PROP_CONSUME_TYPE": consume_type,
+            // Apache's tools fail without it, and compare subscriptions only if it is long ago.
+            "PROP_CONSUMER_START_TIMESTAMP": "0",
+        },
+        "subscriptionSet": subscriptions,
+    })))
 }
 
 /// Relays a request to a member of a consumer group, and returns its response.

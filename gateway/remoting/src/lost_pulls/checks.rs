@@ -6,7 +6,7 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use proto::ConsumerGroup;
+use proto::{ConsumerGroup, Topic};
 
 /// Maximum consumer groups that are checked on one connection.
 const MAX_GROUPS: usize = 1024;
@@ -31,6 +31,8 @@ struct State {
     groups: HashMap<ConsumerGroup, Check>,
     /// The consumer groups of which the leader knew no member, so that it refuses their pulls.
     unregistered: HashSet<ConsumerGroup>,
+    /// The topics whose queues a consumer has taken anew during its current check.
+    retaken: HashMap<ConsumerGroup, HashSet<Topic>>,
     last_notification: Option<Instant>,
     last_omission: Option<Instant>,
     /// No member list was requested since the last omission.
@@ -68,9 +70,25 @@ impl Checks {
 
         if is_due {
             state.groups.insert(group.clone(), Check::Running);
+            state.retaken.remove(group);
             state.awaits_request = false;
         }
         is_due
+    }
+
+    pub(super) fn note_retaken(&self, group: &ConsumerGroup, topic: &Topic) {
+        let state = &mut *self.lock();
+        if matches!(state.groups.get(group), Some(Check::Running | Check::Omitting(_))) {
+            state.retaken.entry(group.clone()).or_default().insert(topic.clone());
+        }
+    }
+
+    pub(super) fn forget_retaken(&self, group: &ConsumerGroup) {
+        self.lock().retaken.remove(group);
+    }
+
+    pub(super) fn retaken(&self, group: &ConsumerGroup) -> HashSet<Topic> {
+        self.lock().retaken.get(group).cloned().unwrap_or_default()
     }
 
     /// Notes that the leader knows no member of the consumer group. The first time, a check is due

@@ -149,6 +149,10 @@ impl Consumer {
         self.connection.lost_pull_checks.omissions(&self.group)
     }
 
+    pub(super) fn has_retaken_topics(&self) -> bool {
+        has_retaken_topics(&self.server, &self.connection, &self.group)
+    }
+
     /// Whether its rebalances wait so long for silent replicas that forcing one does not pay.
     pub(super) fn is_slow(&self) -> bool {
         self.connection.lost_pull_checks.is_slow()
@@ -178,6 +182,22 @@ impl Consumer {
             self.notify();
         }
     }
+}
+
+/// Whether the consumer has dropped each of its topics and taken it again, as it does when another
+/// broker group lists it. The forced rebalance is then complete.
+pub(crate) fn has_retaken_topics(
+    server: &Server,
+    connection: &Connection,
+    group: &ConsumerGroup,
+) -> bool {
+    let retaken = connection.lost_pull_checks.retaken(group);
+    if retaken.is_empty() {
+        return false;
+    }
+
+    let topics = server.clients.topics(connection.id, Some(group));
+    !topics.is_empty() && topics.iter().all(|topic| retaken.contains(topic))
 }
 
 /// Whether this node is a broker with `guards.lost_pulls` on.

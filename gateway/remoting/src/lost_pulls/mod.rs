@@ -20,7 +20,7 @@
 //! - a wrong verdict costs one rebalance, in which the client resumes at its committed offsets.
 
 pub(super) mod checks;
-mod consumer;
+pub(super) mod consumer;
 pub(super) mod readers;
 mod rebalance;
 pub(super) mod recovery;

@@ -49,6 +49,8 @@ pub(super) async fn force(
         return Ok(());
     }
 
+    // The report is newer than any queue that the client has taken so far.
+    consumer.connection.lost_pull_checks.forget_retaken(&consumer.group);
     let mut result = drop_and_restore(consumer, lost, suspects, before).await;
     if result == Err(NoReport::Refused) {
         if consumer.omissions().is_some() {
@@ -62,7 +64,7 @@ pub(super) async fn force(
 
 /// The same for a client that gives no report.
 pub(super) async fn force_blindly(consumer: &Consumer, goal: Goal, reason: &str) {
-    if !consumer.announce_rebalance(reason) {
+    if consumer.has_retaken_topics() || !consumer.announce_rebalance(reason) {
         return;
     }
 
@@ -79,7 +81,7 @@ async fn omit_blindly(consumer: &Consumer, goal: Goal) {
 
         // Other broker groups still list the client, so it takes its queues and drops them again
         // while it is omitted here. Each time, it repeats the messages that it has not committed.
-        if goal == Goal::Heartbeat && consumer.is_member() {
+        if consumer.has_retaken_topics() || (goal == Goal::Heartbeat && consumer.is_member()) {
             break;
         }
         if started.elapsed() >= MIN_BLIND_TIME && consumer.omissions() >= Some(MIN_BLIND_LISTS) {
@@ -112,7 +114,8 @@ async fn drop_and_restore(
         let report = consumer.report().await?;
         suspects.update(&consumer.seen(), &report);
         let half_dropped = half_dropped(consumer, before, &report);
-        let has_lost = lost.iter().any(|queue| suspects.contains(queue));
+        let has_lost =
+            lost.iter().any(|queue| suspects.contains(queue)) && !consumer.has_retaken_topics();
         must_drop = (has_lost && !consumer.is_slow()) || half_dropped.contains(&0);
 
         if must_drop || !half_dropped.is_empty() {

@@ -64,6 +64,14 @@ pub(crate) fn start_after_commit(call: &Call, key: &CursorKey) {
     }
 }
 
+/// A consumer asks for its offset when it takes a queue. Only Go needs to be spared further
+/// rebalances: it forgets its uncommitted offsets in each, and Java commits them.
+pub(crate) fn note_offset_query(call: &Call, key: &CursorKey) {
+    if Library::of(&call.frame.language) == Some(Library::Go) {
+        call.connection.lost_pull_checks.note_retaken(&key.group, &key.queue.topic);
+    }
+}
+
 fn start(mut consumer: Consumer) {
     let connection = Arc::clone(&consumer.connection);
     let last_crash = consumer.server.replicas.recent_crash();

@@ -15,10 +15,11 @@ use proto::{
 use serde::Deserialize;
 use serde_json::json;
 
+use super::future_topics;
 use crate::{
     call::{Call, Outcome, json, success},
     clients::membership,
-    lost_pulls::recovery,
+    lost_pulls::{consumer::has_retaken_topics, recovery},
 };
 
 /// The constants of RocketMQ's enums, in order: the C++ client sends their ordinals.
@@ -126,22 +127,15 @@ impl From<GroupData> for Consumer {
 
 /// Responds once the leader has the heartbeat, since the client asks for the group's members next.
 pub(crate) async fn heartbeat(call: &mut Call) -> Outcome {
-    let registered = async {
-        register(call)?;
-        let response = announced(call).await?;
-        if call.server.clients.is_refused(call.connection.id) {
-            return Err(Rejection::busy("too many clients at a leader: limits.clients reached"));
-        }
-        // A client with heartbeat V2 then sends its subscriptions each time, which a new connection
-        // needs.
-        Ok(response.with("IS_SUB_CHANGE", true).with("IS_SUPPORT_HEART_BEAT_V2", false))
-    };
-    let outcome = registered.await;
-    if let Err(rejection) = &outcome {
-        // Clients do not report this to their application.
-        call.server.clients.warn_of_refusal(&call.connection, rejection);
+    register(call)?;
+    future_topics::create_subscribed(call).await;
+    let response = announced(call).await?;
+    if call.server.clients.is_refused(call.connection.id) {
+        return Err(Rejection::busy("too many clients at a leader: limits.clients reached"));
     }
-    outcome
+
+    // A client with heartbeat V2 then sends its subscriptions each time, which a new connection needs.
+    Ok(response.with("IS_SUB_CHANGE", true).with("IS_SUPPORT_HEART_BEAT_V2", false))
 }
 
 fn register(call: &mut Call) -> Result<(), Rejection> {
@@ -205,7 +199,9 @@ pub(crate) async fn consumer_ids(call: &mut Call) -> Outcome {
     let broker = call.any_broker_group().await?;
     let members = call.at(&broker, Operation::Consumers(group.to_string())).await?.clients;
     let topics = call.server.clients.subscription_count(call.connection.id);
-    if call.connection.lost_pull_checks.admit_omission(&group, topics) {
+    if !has_retaken_topics(&call.server, &call.connection, &group)
+        && call.connection.lost_pull_checks.admit_omission(&group, topics)
+    {
         return Ok(json(&json!({ "consumerIdList": [PLACEHOLDER_MEMBER] })));
     }
 

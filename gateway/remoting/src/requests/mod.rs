@@ -2,6 +2,7 @@
 
 pub(super) mod assignment;
 mod commit_audit;
+mod future_topics;
 pub(super) mod locks;
 pub(super) mod members;
 pub(super) mod offsets;

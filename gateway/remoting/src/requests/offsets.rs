@@ -2,7 +2,7 @@
 
 use gateway_core::status::remoting::Rejection;
 use proto::{
-    ConsumerGroup, Queue, QueueId, QueueOffset,
+    BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset,
     acl::Actions,
     classic::{self, Response, commit::Rewind, request::Operation},
     hop_rpc::Reader,
@@ -48,6 +48,7 @@ pub(crate) async fn query(call: &mut Call) -> Outcome {
     };
 
     call.connection.cursor(&key, |cursor| cursor.note_query(offset));
+    recovery::note_offset_query(call, &key);
     Ok(success().with("offset", offset))
 }
 
@@ -190,7 +191,20 @@ pub(crate) async fn min(call: &mut Call) -> Outcome {
 }
 
 pub(crate) async fn max(call: &mut Call) -> Outcome {
-    Ok(success().with("offset", bounds(call, Wanted::End).await?.max_offset))
+    let found = bounds(call, Wanted::End).await?;
+    Ok(success().with("offset", found.offset.unwrap_or(found.max_offset)))
+}
+
+/// A broadcasting consumer starts a queue at the end that it is told. It finds an added queue only with
+/// its next route, so it is told the end as of its subscription, until it has pulled from the queue.
+fn broadcast_start(call: &Call, broker: &BrokerName, queue: &Queue) -> Option<u64> {
+    let unstarted = call.connection.identity.broadcasts(&queue.topic).into_iter();
+    let unstarted = unstarted.filter_map(|(group, since)| {
+        let key = CursorKey { group, broker: broker.clone(), queue: queue.clone() };
+        let state = call.connection.pull_state(&key);
+        (!state.is_open && !state.is_served).then_some(since.0 + 1)
+    });
+    unstarted.min()
 }
 
 /// The first offset stored at the time or later; for an upper boundary, the last one stored at the
@@ -218,8 +232,12 @@ async fn bounds(call: &mut Call, wanted: Wanted) -> Result<Response, Rejection> 
     let mut reader = call.connection.identity.lookup_reader();
     reader.is_seeking = wanted != Wanted::End;
 
-    let time_ms = if let Wanted::Time(time) = wanted { Some(time) } else { None };
-    let bounds = Operation::Bounds(classic::Bounds { queue: wire(&queue), time_ms });
     let broker = call.broker_group().await?;
+    let time_ms = match wanted {
+        Wanted::Start => None,
+        Wanted::End => broadcast_start(call, &broker, &queue),
+        Wanted::Time(time) => Some(time),
+    };
+    let bounds = Operation::Bounds(classic::Bounds { queue: wire(&queue), time_ms });
     checked(call.server.leaders.call_as_reader(&call.caller, &broker, bounds, reader).await)
 }

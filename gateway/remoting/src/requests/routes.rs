@@ -23,6 +23,7 @@ use proto::{
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use super::future_topics;
 use crate::{
     call::{Call, Outcome, on_topic},
     number_keys::json_for,
@@ -187,7 +188,7 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
         }
     }
     let route = match leaders.find_topic(&call.caller, topic).await {
-        Err(Refusal::TopicNotFound(_)) => return groups_named(call, topic),
+        Err(Refusal::TopicNotFound(_)) => return missing_topic(call, topic).await,
         route => route?,
     };
     let share = async |(group, writable): (BrokerName, u32), config: Option<QueueConfig>| {
@@ -221,6 +222,16 @@ async fn shares(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
         shares if shares.is_empty() => Err(Refusal::TopicNotFound(topic.clone()).into()),
         shares => Ok(shares),
     }
+}
+
+async fn missing_topic(call: &Call, topic: &Topic) -> Result<Vec<Share>, Rejection> {
+    let named = groups_named(call, topic);
+    if named.is_ok() || !call.caller.may(&on_topic(topic, Actions::SUB)) {
+        return named;
+    }
+
+    let placement = future_topics::placement(&call.server.leaders, &call.caller, topic).await;
+    placement.map_or(named, |(group, queues)| Ok(vec![Share::plain(group, queues, READ | WRITE)]))
 }
 
 /// RocketMQ has a topic named after each cluster and broker, by whose route `createTopic` finds

@@ -130,8 +130,11 @@ impl Preparer {
         };
         let body = std::mem::take(&mut call.frame.body);
         let own = text("properties", "i");
+        let producer_group = text("producerGroup", "a");
         let max_times = field("maxReconsumeTimes", "l").optional()?;
-        let other = |messages| other_content(call, messages, own, envelope.nonce, max_times);
+        let other = |messages| {
+            other_content(call, messages, own, producer_group, envelope.nonce, max_times)
+        };
         // The C++ client writes 1.
         let is_batch = matches!(text("batch", "m"), "true" | "1");
         let content = if header.code == SEND_BATCH_MESSAGE || is_batch {
@@ -140,7 +143,10 @@ impl Preparer {
             let flag = number("flag", "h")?;
             match self.encoder.encode(&envelope, flag, own, &body) {
                 Some(message) => Content::Plain(message),
-                None => other(vec![envelope.message(flag, own, body)?])?,
+                None => {
+                    let own = properties::without_ended_transaction(own, producer_group);
+                    other(vec![envelope.message(flag, &own, body)?])?
+                }
             }
         };
         let id = match QueueId::try_from(number("queueId", "e")?) {
@@ -165,18 +171,19 @@ impl Preparer {
     }
 }
 
-/// `own` is the property text of the request itself.
+/// `own` is the property text of the request itself, and `producer_group` that of its sender.
 fn other_content(
     call: &Call,
     mut messages: Vec<classic::Message>,
     own: &str,
+    producer_group: &str,
     nonce: u128,
     max_reconsume_times: Option<i32>,
 ) -> Result<Content, Rejection> {
     let id = properties::parse(own).find(|(name, _)| *name == properties::UNIQ_KEY);
     let mut id = id.map(|(_, id)| id.to_owned());
     if let [only] = &mut messages[..] {
-        register_producer(call, only)?;
+        register_producer(call, producer_group, only)?;
         id = id.or_else(|| Some(only.system_properties.as_ref()?.message_id.clone()));
     }
     let messages = messages.iter().map(|message| message.encode_to_vec().into()).collect();
@@ -193,7 +200,11 @@ async fn random_queue(call: &Call, group: &BrokerName, topic: &Topic) -> QueueId
 
 /// A transaction check or a reply may come before the producer's first heartbeat, so the message
 /// registers its connection.
-fn register_producer(call: &Call, message: &mut classic::Message) -> Result<(), Rejection> {
+fn register_producer(
+    call: &Call,
+    own_group: &str,
+    message: &mut classic::Message,
+) -> Result<(), Rejection> {
     let (Some(system), Some(classic)) = (&message.system_properties, &mut message.classic) else {
         return Ok(());
     };
@@ -205,7 +216,10 @@ fn register_producer(call: &Call, message: &mut classic::Message) -> Result<(), 
         *claimed = call.own_client_id(claimed);
         claimed.clone()
     });
-    let group = classic.properties.get(properties::PRODUCER_GROUP).filter(|_| half);
+
+    // A client drops the checks of a producer group that it does not run.
+    let group = classic.properties.get(properties::PRODUCER_GROUP);
+    let group = group.filter(|group| half && (own_group.is_empty() || *group == own_group));
     if group.is_some() || reply_to.is_some() {
         call.server.clients.update(
             &call.connection,

@@ -75,7 +75,7 @@ impl Header {
         Frame { serialization, code, language, version, opaque, flag, body, ..Frame::default() }
     }
 
-    pub(super) fn pairs(&self) -> impl DoubleEndedIterator<Item = (&str, &str)> {
+    pub fn pairs(&self) -> impl DoubleEndedIterator<Item = (&str, &str)> {
         let text = |range: &Range<usize>| &self.text[range.clone()];
         self.fields.iter().map(move |(name, value)| (text(name), text(value)))
     }

@@ -9,7 +9,7 @@ use tests::cluster::CATCH_UP;
 use tests::{Cluster, eventually};
 
 use super::messages::{connect, send_with};
-use super::{TOPIC, body, open_served, send};
+use super::{TOPIC, body, of_queue, open_served, send};
 
 const HEARTBEAT: i32 = 34;
 const GET_PRODUCER_CONNECTION_LIST: i32 = 204;
@@ -102,5 +102,33 @@ async fn the_template_route_names_every_broker_group_and_creates_no_topic() {
         assert_eq!(route["queueDatas"][group]["writeQueueNums"], 0);
     }
     assert_eq!(producer.call(send("new", "x").with("c", "TBW102").with("d", 4)).await.code, 17);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_that_passes_a_transactional_message_on_takes_no_part_in_its_producer_group() {
+    let cluster = Cluster::of(1).start().await;
+    let mut relay = connect(&cluster, 1).await;
+    let passed_on =
+        |more: &str| send_with(&format!("TRAN_MSG=true;PGROUP=tellers{more}")).with("a", "relay");
+    let stored =
+        async |relay: &mut Connection| relay.ok(of_queue(30)).await.fields["offset"].clone();
+
+    relay.ok(passed_on(";MAX_OFFSET=7")).await;
+    relay.ok(passed_on(";POP_CK=0 0")).await;
+    assert_eq!(stored(&mut relay).await, "2", "received messages are delivered at once");
+
+    // Without a sign that it was received, it may be a transaction. So is one that the sender began.
+    relay.ok(passed_on("")).await;
+    relay.ok(send_with("TRAN_MSG=true;PGROUP=relay;MAX_OFFSET=7").with("a", "relay")).await;
+    assert_eq!(stored(&mut relay).await, "2");
+
+    eventually("the leader knows the sender", CATCH_UP, async || {
+        let own = Frame::new(GET_PRODUCER_CONNECTION_LIST).with("producerGroup", "relay");
+        let response = relay.call(own).await;
+        if response.code == 0 { Ok(()) } else { Err(response.remark) }
+    })
+    .await;
+    assert_eq!(registered_producers(&mut relay).await, 0);
     cluster.finish().await;
 }

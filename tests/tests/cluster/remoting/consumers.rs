@@ -85,7 +85,8 @@ async fn lenient_heartbeats_register_and_refused_ones_are_logged() {
     }
     tests::eventually("the refusals are logged, but not each", ELECTION, async || {
         let log = cluster.nameservers[0].process().log();
-        let is_warning = |line: &&str| line.contains("WARN") && line.contains("heartbeat of a");
+        let is_warning =
+            |line: &&str| line.contains("WARN") && line.contains("request=\"heart_beat\"");
         if (1..20).contains(&log.lines().filter(is_warning).count()) { Ok(()) } else { Err(log) }
     })
     .await;

@@ -166,3 +166,26 @@ async fn it_works_with_access_control() {
     assert_eq!(body(&response)["consumeResult"], "CR_SUCCESS");
     secured.cluster.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_running_info_of_a_grpc_consumer_says_whether_it_has_a_listener() {
+    let cluster = Cluster::of(1).start().await;
+    cluster.topic(TOPIC, 1).await;
+    let address = cluster.nodes[0].addresses.client;
+    let mut tool = open_served(address).await;
+    let sent = tool.ok(send(TOPIC, "hello")).await;
+
+    for (id, kind, consume_type) in [
+        ("push", ClientType::PushConsumer, "CONSUME_PASSIVELY"),
+        ("simple", ClientType::SimpleConsumer, "CONSUME_ACTIVELY"),
+    ] {
+        let _member = join(address, id, kind, Language::Java).await;
+        let request = Frame { code: 307, ..directly(&mut tool, id, &sent).await };
+
+        let info = body(&tool.ok(request.clone()).await);
+        assert_eq!(info["properties"]["PROP_CONSUME_TYPE"], consume_type);
+        let threads = tool.call(request.with("jstackEnable", true)).await;
+        assert!(threads.remark.contains("reports no threads"), "{threads:?}");
+    }
+    cluster.finish().await;
+}

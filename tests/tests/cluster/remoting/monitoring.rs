@@ -161,8 +161,8 @@ async fn tools_see_grpc_clients_and_outlast_another_broker_group() {
     assert_eq!([&group["consumeType"], &member["language"]], ["CONSUME_ACTIVELY", "RUST"]);
     assert_eq!(group["subscriptionTable"][TOPIC]["subString"], "*");
     let id = member["clientId"].as_str().expect("an id");
-    let refused = tool.call(of_queue(307).with("clientId", id)).await;
-    assert!(refused.code != 0 && refused.remark.contains("gRPC"), "{refused:?}");
+    let running = body(&tool.ok(of_queue(307).with("clientId", id)).await);
+    assert_eq!(running["subscriptionSet"][0]["topic"], TOPIC);
     let producers = body(&tool.ok(Frame::new(204).with("producerGroup", TOPIC)).await);
     let all = body(&tool.ok(Frame::new(328)).await);
     assert_eq!(all["data"][TOPIC][0]["clientId"], producers["connectionSet"][0]["clientId"]);

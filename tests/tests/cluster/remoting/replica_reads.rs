@@ -88,7 +88,7 @@ async fn a_pull_at_a_follower_sees_every_acknowledged_message_and_reset() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_without_its_peers_serves_only_full_batches_and_not_for_long() {
-    let cluster = Cluster::of(3).start().await;
+    let cluster = Cluster::of(3).set("remoting.max_pull_messages", "32").start().await;
     started(&cluster, 40).await;
     for node in [cluster.leader().await.0, cluster.followers().await.remove(0)] {
         let others = || cluster.nodes.iter().filter(|it| it.id != node.id);

@@ -7,7 +7,9 @@ use proto::v2::{MessageType, Permission};
 use proto::{Queue, Topic};
 
 use super::CatalogOps;
-use crate::{machine::TopicConfig, replica::Error};
+use crate::machine::TopicConfig;
+use crate::machine::base::level;
+use crate::replica::Error;
 
 /// The message types that an auto-created topic accepts.
 const ANY: [MessageType; 4] =
@@ -88,6 +90,20 @@ impl CatalogOps {
     /// counts as empty.
     pub(crate) fn is_future_queue(&self, queue: &Queue) -> bool {
         queue.id.0 == 0 && is_internal(&queue.topic) && self.view.topic(&queue.topic).is_none()
+    }
+
+    /// The queues with which a classic consumer would create a missing topic; 0 if it may not.
+    pub(crate) fn future_queues(&self, topic: &Topic) -> u32 {
+        // Such a broker gets the heartbeats for RocketMQ's topics too.
+        let has_joined = !self.replica.effective_config().config.rocketmq.namesrv.is_empty();
+        // Consumers that keep running must not bring it back.
+        let was_deleted =
+            self.view.read(|state| state.catalog.tombstones.has_topic(topic.as_str()));
+
+        if has_joined || was_deleted || self.view.level() < level::FUTURE_TOPICS {
+            return 0;
+        }
+        self.auto_create_queues()
     }
 
     /// Maximum queues of an auto-created topic; 0 if auto-creation is disabled.

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use gateway_core::run_blocking;
-use proto::{QueueId, Timestamp, filter::tag_hash};
+use proto::{ErrorChain, QueueId, Timestamp, filter::tag_hash};
+use tracing::warn;
 
 use super::QueryOps;
 use super::query::{
@@ -75,8 +76,9 @@ impl QueryOps {
         Ok((found, more))
     }
 
-    /// The newest `enough` candidates that are `wanted`, or all if there are fewer. Fails if an
-    /// object that may hold one of them was not examined.
+    /// The newest `enough` candidates that are `wanted`, or all if there are fewer. An object
+    /// that was not examined is an error only if nothing was found, since Apache's client turns any
+    /// error into "no message".
     pub(super) async fn complete_candidates(
         &self,
         query: &Query,
@@ -91,23 +93,32 @@ impl QueryOps {
 
         let (mut found, _) = self.local_candidates(query, hash).await?;
         let mut next = Some(u64::MAX);
+        let mut failure = None;
         loop {
             found.retain(|(_, entry)| wanted(entry));
             sort_newest_first(&mut found);
-            let Some(below) = next.filter(|_| found.len() < enough) else { return Ok(found) };
+            if found.len() >= enough {
+                return Ok(found);
+            }
+            if let Some(error) = failure {
+                return partial_result(query, found, error);
+            }
+            let Some(below) = next else { return Ok(found) };
 
             if Instant::now() >= until {
                 let why = "the objects of the time range were not searched in time; search a \
                            shorter one, or use RaftMQ's mqadmin, which searches all";
-                return Err(TierError(why.into()).into());
+                return partial_result(query, found, TierError(why.into()).into());
             }
             let missing = enough - found.len();
-            let cold = self.search_objects(query, hash, below, missing, until).boxed().await?;
-            if let Some(error) = cold.failure {
-                return Err(error.into());
+            match self.search_objects(query, hash, below, missing, until).boxed().await {
+                Ok(cold) => {
+                    found.extend(cold.found);
+                    next = cold.next;
+                    failure = cold.failure.map(Error::from);
+                }
+                Err(error) => failure = Some(error),
             }
-            found.extend(cold.found);
-            next = cold.next;
         }
     }
 
@@ -180,6 +191,19 @@ impl QueryOps {
         let search = Search { topic, hash, times: query.from..query.until, below, likely, enough };
         Ok(self.view.require_tier()?.search(&search, until).await?)
     }
+}
+
+fn partial_result<T>(query: &Query, found: Vec<T>, error: Error) -> Result<Vec<T>, Error> {
+    if found.is_empty() {
+        return Err(error);
+    }
+
+    warn!(
+        topic = %query.topic,
+        error = %ErrorChain(&error),
+        "classic query is incomplete; Apache's client shows only the matches that could be read"
+    );
+    Ok(found)
 }
 
 /// The end of a search in objects that the caller can continue.

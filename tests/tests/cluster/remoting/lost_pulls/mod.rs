@@ -212,6 +212,28 @@ async fn after_a_crash_a_go_consumer_needs_no_report() {
     cluster.finish().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_go_consumer_that_has_taken_its_topic_again_is_not_omitted_again() {
+    let cluster = behind_a_shared_address().await;
+    let (leader, _) = cluster.leader().await;
+    let follower = cluster.followers().await.remove(0);
+    open_served(leader.addresses.client).await.ok(super::commit(0)).await;
+    crash(&follower, &leader).await;
+
+    let mut consumer = Consumer::reconnect(leader.addresses.client, "GO").await;
+    consumer.fails_to_report = true;
+    consumer.send(heartbeat(ID, "GO")).await;
+    consumer.rebalance().await;
+    consumer.run_until("it is omitted", |consumer| consumer.omissions > 0).await;
+
+    // Another broker group has listed it, so it asks where to go on.
+    consumer.send(of_queue(14)).await;
+    assert_resumes(&mut consumer, &leader).await;
+    assert!(consumer.omissions < BLIND_LISTS, "{} lists omitted it", consumer.omissions);
+    follower.start();
+    cluster.finish().await;
+}
+
 /// A cluster of one replica, and a registered consumer that has lost its pull.
 async fn with_lost_pull() -> (Cluster, Connection, Consumer) {
     let cluster = Cluster::of(1).start().await;
