@@ -11,7 +11,7 @@ pub enum InvalidText {
     Empty,
     #[error("is blank")]
     Blank,
-    #[error("has {found}, over the limit of {max}")]
+    #[error("has {found} bytes, over the limit of {max}")]
     TooLong { found: usize, max: usize },
     #[error("has the character {character:?} at byte {at}, which is not allowed")]
     Character { character: char, at: usize },

@@ -6,8 +6,8 @@ use tests::security::{Secured, secret_key};
 use crate::{console_url, run};
 
 const SETUP: [&str; 15] = [
-    "updateTopic -t payments -w 1 --dedupKey keys --dedupWindow 1h --trace true",
-    "updateTopic -t reminders -w 1 --dedupKey keys -a +message.type=DELAY",
+    "updateTopic -t payments -w 1 --dedupKey keys --dedupWindow 1h --dedupRefuseConflicts false --trace true",
+    "updateTopic -t reminders -w 1 --dedupKey keys --dedupRefuseConflicts false -a +message.type=DELAY",
     "updateTopic -t orders -w 1",
     "updateSubGroup -g billing",
     "updateSubGroup -g shipping",

@@ -272,6 +272,9 @@ async fn run(
                 response.future_queues = broker.catalog.future_queues(&topic);
             }
         }
+        Operation::CreateFutureTopic(topic) => {
+            Box::pin(broker.catalog.create_future_topic(&topic.parse()?, deadline)).await?;
+        }
         Operation::GroupsOf(topic) => response.groups = groups_of(broker, &topic.parse()?),
     }
     Ok(response)

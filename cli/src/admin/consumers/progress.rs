@@ -108,6 +108,8 @@ impl Progress {
                 .iter()
                 .map(|(topic, messages)| json!({ "topic": topic, "messages": messages }))
                 .collect();
+            json["unordered_fifo_topics"] =
+                json!(unordered_fifo_topics(parts, self.topic.as_ref()));
             json["rollouts"] = rollouts.iter().map(Rollout::json).collect();
             json["obstacles"] = obstacles.json();
         }
@@ -212,6 +214,11 @@ async fn lag_by_priority(
             lag(queue);
     }
     lags
+}
+
+fn unordered_fifo_topics<'a>(parts: &'a [GroupStats], only: Option<&Topic>) -> BTreeSet<&'a str> {
+    let all = parts.iter().flat_map(|part| &part.unordered_fifo_topics).map(String::as_str);
+    all.filter(|topic| only.is_none_or(|only| only.as_str() == *topic)).collect()
 }
 
 /// A consumer group whose members are refused has no other trace on the brokers.

@@ -6,7 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-use gateway_core::Caller;
+use gateway_core::{
+    Caller,
+    status::{Refusal, remoting::Rejection},
+};
 use proto::{BrokerName, Topic, classic::request::Operation, queues::is_internal};
 use tokio::time::timeout;
 use tracing::debug;
@@ -44,13 +47,24 @@ pub(super) async fn create_subscribed(call: &Call) {
     let caller = Caller::this_node(Instant::now() + CREATION_TIMEOUT);
     let create_all = async {
         for topic in &missing {
-            if placement(leaders, &caller, topic).await.is_some()
-                && let Err(refusal) = leaders.0.topic(&caller, topic, true).await
-            {
-                debug!(%topic, %refusal, "failed to create a subscribed topic");
+            if let Err(rejection) = create(leaders, &caller, topic).await {
+                debug!(%topic, ?rejection, "failed to create a subscribed topic");
             }
         }
     };
     // The consumer's other topics need this heartbeat, so it succeeds either way.
     let _ = timeout(CREATION_TIMEOUT, Box::pin(create_all)).await;
+}
+
+async fn create(leaders: &Leaders, caller: &Caller, topic: &Topic) -> Result<(), Rejection> {
+    let Some((group, _)) = placement(leaders, caller, topic).await else { return Ok(()) };
+
+    // Another broker group may have it, which this node has not heard of yet.
+    match leaders.find_topic(caller, topic).await {
+        Err(Refusal::TopicNotFound(_)) => {
+            leaders.call(caller, &group, Operation::CreateFutureTopic(topic.to_string())).await?;
+            Ok(())
+        }
+        found => Ok(found.map(drop)?),
+    }
 }

@@ -122,6 +122,9 @@ async fn only_an_explicit_false_turns_the_order_off() {
     let member = cluster.nodes[0].rpc();
     for (group, size) in [("off", 6), ("filed", 6), ("back", 2), ("plain", 2), ("apache", 2)] {
         assert_eq!(push(&member, group, TOPIC).await.len(), size, "{group}");
+
+        let progress = admin(&cluster, &format!("consumerProgress -g {group}")).await;
+        assert_eq!(progress["unordered_fifo_topics"][0] == TOPIC, size == 6, "{group}");
     }
     cluster.finish().await;
 }

@@ -111,7 +111,7 @@ async fn extend_topics_leaves_out_and_names_those_with_an_order() {
         ("conf", "orderConf"),
         ("fifo", "FIFO"),
         ("frozen", "closed for sends"),
-        ("keyed", "deduplication spreads"),
+        ("keyed", "it deduplicates"),
         ("lite", "lite topics"),
         ("locked", "lock its queues (orderly)"),
         ("marked", "marked as ordered"),

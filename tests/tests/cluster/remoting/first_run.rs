@@ -72,15 +72,25 @@ async fn a_running_consumer_does_not_bring_a_deleted_topic_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_first_send_of_a_default_producer_leaves_the_route_as_it_was() {
+    let (cluster, mut producer) = with_auto_creation().await;
+    let promised = body(&producer.ok(route(TOPIC)).await);
+
+    producer.ok(send(TOPIC, "x").with("c", "TBW102").with("d", 4)).await;
+    assert_eq!(body(&producer.ok(route(TOPIC)).await)["queueDatas"], promised["queueDatas"]);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_producer_that_asks_for_fewer_queues_than_the_route_has_can_use_them_all() {
     let (cluster, mut producer) = with_auto_creation().await;
 
-    for queue in 0..8 {
+    for queue in 0..4 {
         let sent =
-            producer.ok(send(TOPIC, "x").with("c", "TBW102").with("d", 4).with("e", queue)).await;
-        assert_eq!(sent.fields["queueId"], (queue % 4).to_string());
+            producer.ok(send(TOPIC, "x").with("c", "TBW102").with("d", 2).with("e", queue)).await;
+        assert_eq!(sent.fields["queueId"], (queue % 2).to_string());
     }
-    assert_eq!(stored(&cluster, TOPIC).await, [2; 4]);
+    assert_eq!(stored(&cluster, TOPIC).await, [2; 2]);
     cluster.finish().await;
 }
 

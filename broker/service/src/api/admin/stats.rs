@@ -172,6 +172,11 @@ fn group_stats(
     });
     stats.rollouts = broker.rollouts.statuses(group);
     stats.diagnosis = in_detail.then(|| broker.diagnose(group, only)).transpose()?;
+    if in_detail {
+        let mut unordered = view.read(|state| state.unordered_fifo_topics(group));
+        unordered.retain(|topic| only.is_none_or(|only| only == topic));
+        stats.unordered_fifo_topics = unordered.iter().map(Topic::to_string).collect();
+    }
     stats.has_retry_topic = view.topic(&remoting::retry_topic(group)).is_some();
     stats.classic_max_attempts = broker.clients.activity.max_attempts(group);
     Ok(stats)

@@ -14,6 +14,9 @@ use crate::replica::Error;
 /// The message types that an auto-created topic accepts.
 const ANY: [MessageType; 4] =
     [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
+/// The queues that classic producers ask for by default. The route of a future topic must have as many
+/// as the topic gets, or a queue selector would move its keys at the next refresh.
+pub(crate) const CLASSIC_QUEUES: u32 = 4;
 /// Low enough for an administrator's first change to supersede it.
 pub(crate) const AUTO_CREATED_VERSION: u64 = 1;
 
@@ -103,7 +106,18 @@ impl CatalogOps {
         if has_joined || was_deleted || self.view.level() < level::FUTURE_TOPICS {
             return 0;
         }
-        self.auto_create_queues()
+        self.auto_create_queues().min(CLASSIC_QUEUES)
+    }
+
+    pub(crate) async fn create_future_topic(
+        &self,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        match self.future_queues(topic) {
+            0 => Ok(()),
+            queues => self.create_on_use(topic, queues, deadline).await,
+        }
     }
 
     /// Maximum queues of an auto-created topic; 0 if auto-creation is disabled.

@@ -10,7 +10,7 @@ mod specs;
 pub mod task;
 pub mod topics;
 
-pub(crate) use find_topic::AUTO_CREATED_VERSION;
+pub(crate) use find_topic::{AUTO_CREATED_VERSION, CLASSIC_QUEUES};
 pub(crate) use groups::GroupSpec;
 pub use routes::member;
 pub(crate) use routes::route;

@@ -8,7 +8,7 @@ use proto::{Queue, QueueId, Topic, remoting};
 use super::SendOps;
 use super::target::Target;
 use crate::machine::{Rejection, State, TopicConfig};
-use crate::operations::catalog::AUTO_CREATED_VERSION;
+use crate::operations::catalog::{AUTO_CREATED_VERSION, CLASSIC_QUEUES};
 use crate::replica::{Error, LiteError, PlacementError};
 
 /// The prefix of RocketMQ's light message queues.
@@ -72,9 +72,7 @@ impl SendOps {
 
         let queue = if queue.id.0 < config.queues {
             queue.clone()
-        } else if config.version == AUTO_CREATED_VERSION
-            && queue.id.0 < self.catalog.auto_create_queues()
-        {
+        } else if config.version == AUTO_CREATED_VERSION && queue.id.0 < CLASSIC_QUEUES {
             // The route of a future topic has all those queues, and a producer may create fewer.
             Queue { topic: topic.clone(), id: QueueId(queue.id.0 % config.queues.max(1)) }
         } else {

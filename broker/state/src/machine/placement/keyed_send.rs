@@ -51,7 +51,10 @@ impl State {
     ) -> Result<Option<Vec<Sighting>>, store::Error> {
         let level = self.core.level;
         let reinstates = c.mode == KeyMode::Reinstate;
-        let commit_decides = matches!(c.send, Sends::Half(_)) && !self.refuses_conflicts(topic);
+        // Only an explicit setting waits for a transaction of feature level 9, whose content is unknown.
+        let is_strict =
+            self.deduplication(topic).is_some_and(proto::admin::Deduplication::refuse_conflicts);
+        let commit_decides = matches!(c.send, Sends::Half(_)) && !is_strict;
         let mut new_positions = HashMap::with_capacity(c.keys.len().saturating_sub(1));
         let mut sightings = Vec::with_capacity(c.keys.len());
 

@@ -59,6 +59,19 @@ impl State {
         self.catalog.receives_in_order(group, topic, self.level())
     }
 
+    /// The FIFO topics of a consumer group that has turned their order off.
+    pub fn unordered_fifo_topics(&self, group: &ConsumerGroup) -> Vec<Topic> {
+        if !self.catalog.options_of_group(group).is_some_and(|options| options.ignore_order) {
+            return Vec::new();
+        }
+
+        let is_unordered_fifo = |topic: &Topic| {
+            self.topic(topic).is_some_and(|known| known.config().accepts == [MessageType::Fifo])
+                && !self.receives_in_order(group, topic)
+        };
+        self.topics_read_by(group).into_iter().filter(is_unordered_fifo).collect()
+    }
+
     /// Whether the topic takes only FIFO messages, or is marked as ordered.
     pub fn is_ordered_topic(&self, topic: &Topic) -> bool {
         let is_fifo =

@@ -203,6 +203,14 @@ impl Examiner<'_> {
             return Ok(Verdict::LeaveOut(Reason::order(response.order_warning)));
         }
 
+        let is_on_one_group =
+            topic.hosts.iter().filter(|host| host.write_queues() > 0).count() == 1;
+        if is_on_one_group && !topic.dedup_key().is_empty() {
+            let why = "it deduplicates, so keeping the order would make each classic send ask all its \
+                       broker groups; extend it with updateTopic";
+            return Ok(Verdict::LeaveOut(Reason::order(why.to_owned())));
+        }
+
         let mut hosts = response.topic.into_iter().flat_map(|topic| topic.hosts);
         let added = hosts.find(|host| host.broker_name == self.broker).unwrap_or_default();
         Ok(Verdict::Extend { queues: added.write_queues() })
