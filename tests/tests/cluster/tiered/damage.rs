@@ -80,9 +80,8 @@ async fn a_missing_object_blocks_its_queues_until_it_is_skipped() {
 
     // The missing object has the oldest of eight matches.
     let mut classic = open_served(site.rpc().await.address()).await;
-    let incomplete = classic.call(by_key(32)).await;
-    assert_eq!(incomplete.code, 1);
-    assert_has(&incomplete.remark, "is missing");
+    assert_eq!(remoting::messages::records(classic.ok(by_key(32)).await.body).len(), 7);
+    site.nodes()[0].says(0, "classic query is incomplete").await;
     assert_eq!(remoting::messages::records(classic.ok(by_key(7)).await.body).len(), 7);
 
     assert_eq!(blocks_until_skipped(&site, &object, "is missing", 40).await, 1);
