@@ -59,7 +59,7 @@ struct Asked {
     key: SendKey,
     position: u32,
     is_import: bool,
-    /// A send with this key is under way here.
+    /// A send with this key is in flight here.
     is_claimed: bool,
 }
 
