@@ -67,7 +67,7 @@ async fn a_healthy_region_raises_no_alert_in_any_role() {
     set(&mut started.second, "raftmq_standby_replicas", 3.0);
     assert_only(&started.second, &["StandbyDown"]);
 
-    regions.expect(regions.at_second(), "switchToStandby --yes", 0, "is switched").await;
+    regions.switch(regions.at_second(), "--yes", "is switched").await;
     regions.until_nothing_is_missing(regions.at_first()).await;
     let switched = views(&regions).await;
     assert_only(&switched.first, &[]);

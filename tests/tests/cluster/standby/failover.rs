@@ -120,7 +120,7 @@ async fn a_failover_loses_what_the_lag_showed_and_the_first_region_gives_it_back
     regions.until_nothing_is_missing(first).await;
     regions.first.nodes[0].restart();
     regions.until_nothing_is_missing(first).await;
-    regions.expect(first, "switchToStandby --yes", 0, "is switched").await;
+    regions.switch(first, "--yes", "is switched").await;
     let stored = regions.stored(first).await;
     assert!(stored.len() == 57 && set(stored).is_superset(&all));
     let mut consumer = Consumer::new(&[first], "billing", TOPIC, &regions.first.ledger);

@@ -41,7 +41,7 @@ async fn a_voter_that_missed_the_switch_takes_part_in_the_failover() {
     let (leader, _) = regions.first.leader().await;
     let late = regions.first.nodes.iter().find(|node| node.id != leader.id).unwrap();
     late.kill();
-    regions.expect(second, "switchToStandby --yes", 0, "is switched").await;
+    regions.switch(second, "--yes", "is switched").await;
     assert_eq!(regions.producer(second).send(10, 2).await, 10);
 
     let sent_ms = proto::clock::wall_now().0;

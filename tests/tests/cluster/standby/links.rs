@@ -22,9 +22,9 @@ async fn both_regions_can_lead_at_a_round_trip_of_300_ms() {
     assert_eq!(after.term, before.term);
     assert!(!leader.process().log().contains("timeouts are too short"));
 
-    regions.expect(regions.at_second(), "switchToStandby --yes", 0, "is switched").await;
+    regions.switch(regions.at_second(), "--yes", "is switched").await;
     assert_eq!(regions.producer(regions.at_second()).send(10, 2).await, 10);
-    regions.expect(regions.at_first(), "switchToStandby --yes", 0, "is switched").await;
+    regions.switch(regions.at_first(), "--yes", "is switched").await;
     assert_eq!(regions.stored(regions.at_first()).await.len(), 60);
     regions.finish().await;
 }

@@ -126,6 +126,19 @@ impl Regions {
         assert!(found == code && output.contains(text), "{line}: {found}: {output}");
     }
 
+    /// Runs `switchToStandby`, and repeats it while too few standbys answer its ping in time.
+    pub(crate) async fn switch(&self, nameserver: SocketAddr, flags: &str, text: &str) {
+        let line = format!("switchToStandby {flags}");
+        let (code, output) = eventually("the standbys respond", CATCH_UP, async || {
+            match self.run(nameserver, &line).await {
+                (3, output) if output.contains("are connected and caught up") => Err(output),
+                ended => Ok(ended),
+            }
+        })
+        .await;
+        assert!(code == 0 && output.contains(text), "{line}: {code}: {output}");
+    }
+
     /// Waits until each broker group's entry in `standbyStatus` passes `is_wanted`.
     pub(crate) async fn until_status(
         &self,

@@ -137,7 +137,7 @@ async fn a_broker_group_without_a_standby_is_routed_and_named() {
     for nameserver in [first, second] {
         until_routed(nameserver, TOPIC, &[standby, added]).await;
     }
-    regions.expect(first, "switchToStandby --yes", 0, "is switched").await;
+    regions.switch(first, "--yes", "is switched").await;
     until_routed(second, TOPIC, &[voter, added]).await;
 
     regions.kill_first();

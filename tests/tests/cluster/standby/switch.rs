@@ -80,13 +80,11 @@ async fn a_planned_switch_and_the_way_back_lose_nothing() {
     };
     let switching = async {
         regions.expect(second, "switchToStandby", 1, "confirm with --yes").await;
-        regions.expect(second, "switchToStandby --dryRun", 0, "broker-b can be switched").await;
+        regions.switch(second, "--dryRun", "broker-b can be switched").await;
         // An interrupted command leaves some broker groups switched.
-        regions
-            .expect(second, "switchToStandby -b broker-a --yes", 0, "broker-a is switched")
-            .await;
-        regions.expect(second, "switchToStandby --yes", 0, "broker-b is switched").await;
-        regions.expect(second, "switchToStandby --yes", 0, "already active in the region of").await;
+        regions.switch(second, "-b broker-a --yes", "broker-a is switched").await;
+        regions.switch(second, "--yes", "broker-b is switched").await;
+        regions.switch(second, "--yes", "already active in the region of").await;
         regions.until_nothing_is_missing(first).await;
         eventually("no route names the first region", ELECTION, async || {
             let routes = routed(&regions, first).await;
@@ -101,7 +99,7 @@ async fn a_planned_switch_and_the_way_back_lose_nothing() {
             group.nodes[0].restart();
         }
         regions.until_nothing_is_missing(first).await;
-        regions.expect(first, "switchToStandby --yes", 0, "broker-b is switched").await;
+        regions.switch(first, "--yes", "broker-b is switched").await;
         regions.until_nothing_is_missing(second).await;
         is_done.store(true, Ordering::Relaxed);
     };
@@ -128,7 +126,7 @@ async fn a_switch_needs_a_majority_of_the_standbys() {
     assert_eq!(regions.producer(regions.at_first()).send(5, 1).await, 5);
     standbys[1].start();
     until_ready(&standbys[1]).await;
-    regions.expect(regions.at_second(), "switchToStandby --yes", 0, "is switched").await;
+    regions.switch(regions.at_second(), "--yes", "is switched").await;
     standbys[0].start();
     assert_eq!(regions.producer(regions.at_second()).send(5, 1).await, 5);
     assert_eq!(regions.stored(regions.at_second()).await.len(), 10);
