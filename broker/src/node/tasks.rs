@@ -7,7 +7,9 @@ use tokio::task::JoinSet;
 use super::full_disk;
 use crate::operations::broker::rollouts;
 use crate::operations::clients::release;
-use crate::operations::delivery::tasks::{auto_renew, confirm, in_flight_limits, lost_responses};
+use crate::operations::delivery::tasks::{
+    auto_renew, confirm, departures, in_flight_limits, lost_responses,
+};
 use crate::operations::tier;
 use crate::operations::traffic::recorder;
 use crate::operations::{
@@ -22,6 +24,7 @@ pub(super) fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
     let watch_due_times = async move { waiting.watch_due_times(|| view.now()).await };
 
     let tasks = [
+        Task::new("departures", departures::run(broker.delivery.clone())),
         Task::new("lost responses", lost_responses::run(broker.delivery.clone())),
         Task::listing("renewals", auto_renew::run(broker.delivery.clone())),
         Task::listing("confirmed deliveries", confirm::run(broker.delivery.clone())),

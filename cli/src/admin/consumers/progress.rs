@@ -137,7 +137,7 @@ impl Progress {
     async fn of_all(&self, session: &Session) -> Result<Report> {
         let mut rows = Rows::new([
             "group",
-            "in order",
+            "all in order",
             "attempts",
             "topics",
             "in flight",

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use proto::remoting::Frame;
 use proto::v2::{self, MessageType};
-use tests::Cluster;
+use tests::cluster::CATCH_UP;
 use tests::rpc::Rpc;
+use tests::{Cluster, eventually};
 
 use super::{HOUR, admin, entry, push_request, receive, send};
 use crate::remoting::messages::records;
-use crate::remoting::{open_served, pop};
+use crate::remoting::{open_served, pop, push_heartbeat};
 
 const TOPIC: &str = "orders";
 const POLL: Duration = Duration::from_millis(200);
@@ -32,6 +34,13 @@ async fn push(member: &Rpc, group: &str, topic: &str) -> Vec<v2::Message> {
 fn offsets(messages: &[v2::Message]) -> Vec<i64> {
     let systems = messages.iter().filter_map(|message| message.system_properties.as_ref());
     systems.map(|system| system.queue_offset()).collect()
+}
+
+/// Each checkpoint ends in one.
+fn popped_offsets(response: Frame) -> Vec<i64> {
+    let offset = |checkpoint: &str| checkpoint.rsplit_once(' ')?.1.parse().ok();
+    let records = records(response.body);
+    records.iter().map(|record| offset(&record.properties["POP_CK"]).expect("an offset")).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,6 +114,37 @@ async fn clients_that_reorder_a_batch_get_none_in_an_ordered_consumer_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pop_consumer_that_shuts_down_holds_up_only_the_message_groups_that_it_has_failed() {
+    let cluster = start(3).await;
+    let address = cluster.followers().await[0].addresses.client;
+    let pop = |group| pop::pop().with("consumerGroup", group).with("initMode", 0);
+
+    // One that only loses its connection may still be at work.
+    let mut cut_off = open_served(address).await;
+    cut_off.ok(push_heartbeat("cut-off", "audit", "CLUSTERING")).await;
+    assert_eq!(popped_offsets(cut_off.ok(pop("audit")).await), [0, 3]);
+    drop(cut_off);
+
+    let mut leaving = open_served(address).await;
+    leaving.ok(push_heartbeat("leaving", "billing", "CLUSTERING")).await;
+    let popped = leaving.ok(pop("billing")).await;
+    leaving.ok(pop::change_invisible(&pop::checkpoint(&popped), 600_000)).await;
+    leaving.ok(Frame::new(35).with("clientID", "leaving").with("consumerGroup", "billing")).await;
+    drop(leaving);
+
+    let mut staying = open_served(address).await;
+    let returned = eventually("the unanswered message returns", CATCH_UP, async || {
+        let popped = staying.call(pop("billing").with("pollTime", 1000)).await;
+        if popped.code == 0 { Ok(popped_offsets(popped)) } else { Err(popped.remark) }
+    });
+    assert_eq!(returned.await, [3]);
+    for group in ["billing", "audit"] {
+        assert!(staying.call(pop(group).with("pollTime", 1000)).await.body.is_empty(), "{group}");
+    }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_an_explicit_false_turns_the_order_off() {
     let cluster = start(1).await;
     let file = cluster.scratch.path().join("mq.yaml");
@@ -117,7 +157,7 @@ async fn only_an_explicit_false_turns_the_order_off() {
     }
     let by_apache = r#"{"groupName":"apache","consumeMessageOrderly":false}"#;
     let mut tool = open_served(cluster.nodes[0].addresses.client).await;
-    tool.ok(proto::remoting::Frame::new(200).with_body(by_apache)).await;
+    tool.ok(Frame::new(200).with_body(by_apache)).await;
 
     let member = cluster.nodes[0].rpc();
     for (group, size) in [("off", 6), ("filed", 6), ("back", 2), ("plain", 2), ("apache", 2)] {

@@ -16,11 +16,11 @@ pub(crate) fn ack(checkpoint: &str) -> Frame {
     of_queue(200_051).with("offset", 0).with("extraInfo", checkpoint)
 }
 
-pub(super) fn change_invisible(checkpoint: &str, ms: u64) -> Frame {
+pub(crate) fn change_invisible(checkpoint: &str, ms: u64) -> Frame {
     Frame { code: 200_053, ..ack(checkpoint).with("invisibleTime", ms) }
 }
 
-fn checkpoint(popped: &Frame) -> String {
+pub(crate) fn checkpoint(popped: &Frame) -> String {
     let text = String::from_utf8_lossy(&popped.body);
     let (_, rest) = text.split_once("POP_CK\u{1}").expect("a checkpoint");
     rest.split('\u{2}').next().unwrap_or_default().to_owned()

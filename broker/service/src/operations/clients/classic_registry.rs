@@ -41,6 +41,16 @@ pub(crate) struct Orphans {
     pub(crate) remaining: Duration,
 }
 
+/// A consumer that has left its consumer group over an open connection, as it does when it shuts down.
+/// One whose connection has ended may be alive and at work.
+#[derive(Debug)]
+pub(crate) struct Departure {
+    /// See [`process`].
+    pub(crate) process: String,
+    pub(crate) consumer: Consumer,
+    pub(crate) at: Instant,
+}
+
 #[derive(Debug, Default)]
 struct Table {
     access_points: HashMap<u64, AccessPoint>,
@@ -52,6 +62,8 @@ struct Table {
     groups: Groups,
     /// By the id of their push.
     awaited: HashMap<u64, oneshot::Sender<Option<Frame>>>,
+    /// Those since the last [`ClassicClients::take_departures`].
+    departures: Vec<Departure>,
 }
 
 #[derive(Debug)]
@@ -132,6 +144,7 @@ impl ClassicClients {
                 || table.processes.get(process(&client)).next().is_some()
                 || table.clients.contains_key(&id)
             {
+                table.note_departures(id, &client, now);
                 table.replace(id, Some(client), &mut changed);
             } else {
                 refused.push(client.connection);
@@ -140,6 +153,17 @@ impl ClassicClients {
         table.notify(changed);
         self.changes.send_modify(|version| *version += 1);
         Some(refused)
+    }
+
+    pub(crate) fn take_departures(&self) -> Vec<Departure> {
+        std::mem::take(&mut self.lock().departures)
+    }
+
+    /// Whether the consumer is a member on any connection.
+    pub(crate) fn is_still_member(&self, departure: &Departure) -> bool {
+        let table = self.lock();
+        let mut clients = table.processes.get(&departure.process).map(|id| &table.clients[id]);
+        clients.any(|client| consumer(client, &departure.consumer.group).is_some())
     }
 
     /// Registers the orphans of the previous leader, as an access point with this id.
@@ -381,6 +405,16 @@ impl Table {
 
     fn connections_of(&self, boot_id: u64) -> Vec<u64> {
         self.clients_of(boot_id).map(|(id, _)| id.connection).collect()
+    }
+
+    fn note_departures(&mut self, id: ConnectionId, new: &Client, at: Instant) {
+        let Some(old) = self.clients.get(&id) else { return };
+
+        let kept: BTreeSet<_> = new.consumers.iter().map(|consumer| &consumer.group).collect();
+        for left in old.consumers.iter().filter(|consumer| !kept.contains(&consumer.group)) {
+            let process = process(old).to_owned();
+            self.departures.push(Departure { process, consumer: left.clone(), at });
+        }
     }
 
     /// Adds to `changed` the groups that the connection joined or left, or in which its topics

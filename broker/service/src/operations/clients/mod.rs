@@ -24,7 +24,7 @@ mod verification;
 
 pub(crate) use channels::SessionId;
 pub(crate) use classic::CONSUME_MESSAGE_DIRECTLY;
-pub(crate) use classic_registry::{broadcasts, consumer};
+pub(crate) use classic_registry::{Departure, broadcasts, consumer};
 pub(crate) use filter_cache::FilterCache;
 pub(crate) use names::Names;
 pub(crate) use registry::{CLIENT_TIMEOUT, Client, Conflict, Subscriptions};

@@ -21,7 +21,7 @@ struct Table {
 }
 
 impl ReleasedClients {
-    pub(super) fn add(&self, client: ClientId) {
+    pub(crate) fn add(&self, client: ClientId) {
         let mut table = self.0.lock();
         if table.all.insert(client.clone()) {
             table.in_order.push_back(client);

@@ -66,7 +66,7 @@ impl DeliveryOps {
     }
 
     /// Changes the invisible duration for a handle that is already validated.
-    pub(super) async fn move_due(
+    pub(crate) async fn move_due(
         &self,
         group: ConsumerGroup,
         topic: Topic,

@@ -11,7 +11,7 @@ use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::plan::skipped::Skipped;
 use crate::operations::messages::{Body, ReceiveRequest};
 use crate::operations::pull::pulling_time;
-use crate::replica::Error;
+use crate::replica::{Error, SubscriptionKey};
 
 /// Java asks for as little as 5 s, which is below the default of `limits.invisible_min`.
 const INVISIBLE_MIN: Duration = Duration::from_secs(1);
@@ -47,6 +47,10 @@ impl DeliveryOps {
         if request.from_end {
             self.offsets.start_at_end(&poll.group, &poll.topic, deadline).await?;
         }
+
+        let subscription = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
+        self.reservations.at(&subscription).lock().classic_invisible = Some(poll.invisible);
+
         while let Some(pending_pop) = self.find(&poll, Skipped::of_classic_pop()).await? {
             let is_last = pending_pop.is_final_skip() && Instant::now() >= poll.wait_until;
             let messages = self.take_as(&poll, pending_pop, Body::AsSent).await?.messages;

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use proto::{QueueId, QueueOffset};
@@ -30,13 +31,15 @@ pub struct ReservationTable {
     reserved: Mutex<ReservedOffsets>,
 }
 
-/// The reserved offsets, the queue at which the next call starts, and what is known of suspects.
+/// The reserved offsets, the queue at which the next call starts, and what is known of the consumers.
 #[derive(Debug, Default)]
 pub struct ReservedOffsets {
     queues: BTreeMap<QueueId, ReservedQueue>,
     turn: u32,
     pub(crate) course: Course,
     pub(crate) survivals: Survivals,
+    /// The invisible duration of the last classic pop.
+    pub(crate) classic_invisible: Option<Duration>,
 }
 
 #[derive(Debug, Default)]
@@ -74,6 +77,12 @@ impl Reservations {
         let table = Arc::<ReservationTable>::default();
         reservations.insert(subscription.clone(), Arc::clone(&table));
         table
+    }
+
+    /// `None` if this leader has had no classic pop of the subscription.
+    pub(crate) fn classic_invisible(&self, subscription: &SubscriptionKey) -> Option<Duration> {
+        let table = Arc::clone(self.reservations.lock().get(subscription)?);
+        table.lock().classic_invisible
     }
 
     /// Drops the tables of other topics and consumer groups, unless a call is using them.

@@ -2,5 +2,6 @@
 
 pub mod auto_renew;
 pub mod confirm;
+pub mod departures;
 pub mod in_flight_limits;
 pub mod lost_responses;
