@@ -14,6 +14,7 @@ mod messages;
 mod metadata;
 mod migration;
 mod names;
+mod operation;
 mod profiles;
 mod replication;
 mod security;

@@ -3,7 +3,10 @@
 use std::{error::Error as StdError, io, process::ExitCode};
 
 use proto::{
-    admin::{self, error::Cause},
+    admin::{
+        self,
+        error::{Cause, Fate},
+    },
     hop,
 };
 use thiserror::Error;
@@ -18,10 +21,13 @@ pub(crate) enum Failure {
     #[error("refused: {0}")]
     Rejected(String),
     /// Not applied; retryable.
-    #[error("not applied: {}{}", .0.replace("; nothing was done", ""), retry_advice(.0))]
+    #[error("not applied: {}{}", .0, retry_advice(.0))]
     NotDone(String),
     #[error("outcome unknown: {0}; it may or may not have happened, check before trying again")]
     Unknown(String),
+    /// Some broker groups have applied it. The error has the outcome in each.
+    #[error("partly applied: {}", .0.message)]
+    Partial(Box<admin::Error>),
 }
 
 /// Marks a broker's refusal for lack of space. RocketMQ's status has only a code and a text, and this
@@ -33,18 +39,36 @@ fn retry_advice(reason: &str) -> &'static str {
     if reason.contains(NO_SPACE) { "" } else { "; try again" }
 }
 
+impl From<admin::Error> for Failure {
+    fn from(error: admin::Error) -> Self {
+        match error.fate() {
+            _ if !error.done_on.is_empty() => Self::Partial(Box::new(error)),
+            Fate::Rejected => Self::Rejected(error.message),
+            Fate::NotDone => Self::NotDone(error.message),
+            // If the server reports no outcome, assume that it is unknown.
+            Fate::Unknown | Fate::Unspecified => Self::Unknown(error.message),
+        }
+    }
+}
+
 impl Failure {
     /// Converts the optional error of a response.
     pub(crate) fn of(error: Option<admin::Error>) -> Result<(), Self> {
-        let Some(error) = error else { return Ok(()) };
-        Err(match error.fate() {
-            admin::error::Fate::Rejected => Self::Rejected(error.message),
-            admin::error::Fate::NotDone => Self::NotDone(error.message),
-            // If the server reports no outcome, assume that it is unknown.
-            admin::error::Fate::Unknown | admin::error::Fate::Unspecified => {
-                Self::Unknown(error.message)
-            }
-        })
+        error.map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// The worst outcome among the broker groups.
+    pub(crate) fn fate(&self) -> Fate {
+        match self {
+            Self::Rejected(_) => Fate::Rejected,
+            Self::NotDone(_) => Fate::NotDone,
+            Self::Unknown(_) => Fate::Unknown,
+            Self::Partial(error) => error.fate(),
+        }
+    }
+
+    pub(crate) fn into_error(self) -> admin::Error {
+        admin::Error::new(self.fate(), Cause::Unspecified, self.reason())
     }
 
     /// Converts a gRPC error from the server at `address`.
@@ -55,7 +79,7 @@ impl Failure {
             (_, Some(hop::Outcome::NotDone)) => Self::NotDone(text),
             (_, Some(hop::Outcome::Unknown)) => Self::Unknown(text),
             (Code::Unimplemented, None) => Self::Rejected(format!(
-                "{address} does not serve this; name a NameServer or a broker's client port, of RaftMQ 0.1.5 or later"
+                "{address} does not serve this; name a NameServer or a broker's client port, and if it runs an earlier release, finish the upgrade"
             )),
             (
                 Code::InvalidArgument
@@ -72,8 +96,10 @@ impl Failure {
 
     /// The cause, without the outcome and the advice.
     pub(crate) fn reason(&self) -> &str {
-        let (Self::Rejected(reason) | Self::NotDone(reason) | Self::Unknown(reason)) = self;
-        reason
+        match self {
+            Self::Rejected(reason) | Self::NotDone(reason) | Self::Unknown(reason) => reason,
+            Self::Partial(error) => &error.message,
+        }
     }
 
     /// The same failure of a request that changes nothing, whose outcome cannot be unknown.
@@ -158,11 +184,11 @@ impl Kind {
     pub(crate) const USAGE: Self = Self { name: "usage", exit_code: 2 };
 
     pub(crate) fn of(error: &anyhow::Error) -> Self {
-        let (name, exit_code) = match error.downcast_ref::<Failure>() {
+        let (name, exit_code) = match error.downcast_ref().map(Failure::fate) {
             None => ("failed", 1),
-            Some(Failure::Rejected(_)) => ("rejected", 1),
-            Some(Failure::NotDone(_)) => ("not_applied", 3),
-            Some(Failure::Unknown(_)) => ("outcome_unknown", 4),
+            Some(Fate::Rejected) => ("rejected", 1),
+            Some(Fate::NotDone) => ("not_applied", 3),
+            Some(Fate::Unknown | Fate::Unspecified) => ("outcome_unknown", 4),
         };
         Self { name, exit_code }
     }
@@ -177,7 +203,7 @@ pub(crate) fn exit_code(error: &anyhow::Error) -> ExitCode {
 mod tests {
     use super::*;
 
-    fn error(fate: admin::error::Fate) -> Option<admin::Error> {
+    fn error(fate: Fate) -> Option<admin::Error> {
         Some(admin::Error { fate: fate as i32, message: "no leader".into(), ..Default::default() })
     }
 
@@ -188,10 +214,8 @@ mod tests {
 
     #[test]
     fn a_cause_counts_only_if_it_is_named_and_the_outcome_is_known() {
-        use admin::error::Fate;
         let user_exists = |fate: Fate, cause: Cause| {
-            let message = "the user exists".into();
-            let error = admin::Error { fate: fate.into(), message, cause: cause.into() };
+            let error = admin::Error::new(fate, cause, "the user exists");
             CausedFailure::of(Some(error)).unwrap_err().is_rejected(Cause::UserExists)
         };
 
@@ -201,9 +225,13 @@ mod tests {
     }
 
     #[test]
-    fn a_retryable_failure_states_its_outcome_once() {
-        let failure = Failure::NotDone("a has no leader; nothing was done".into());
-        assert_eq!(failure.to_string(), "not applied: a has no leader; try again");
+    fn a_change_that_some_broker_groups_have_applied_says_so() {
+        let down = error(Fate::NotDone).unwrap();
+        let failure = Failure::of(admin::Error::of_brokers([("b", &down)], vec!["a".into()]));
+        let failure = failure.unwrap_err();
+
+        assert_eq!(failure.to_string(), "partly applied: done on a; not done on b: no leader");
+        assert_eq!(Kind::of(&failure.into()).exit_code, 3);
     }
 
     #[test]
@@ -217,7 +245,6 @@ mod tests {
 
     #[test]
     fn a_failure_keeps_its_fate() {
-        use admin::error::Fate;
         assert!(matches!(Failure::of(error(Fate::Rejected)), Err(Failure::Rejected(_))));
         assert!(matches!(Failure::of(error(Fate::NotDone)), Err(Failure::NotDone(_))));
         assert!(matches!(Failure::of(error(Fate::Unknown)), Err(Failure::Unknown(_))));

@@ -14,6 +14,8 @@ pub(crate) struct Report {
     note: Option<String>,
     /// Set if the command fails after printing the report.
     failed: Option<String>,
+    /// The same for an error of some broker groups.
+    pub(crate) error: Option<Box<proto::admin::Error>>,
     /// Whether that failure is retryable.
     pub(crate) retryable: bool,
     /// A dry run found a difference, which has an exit code of its own.
@@ -92,6 +94,12 @@ impl Report {
     #[must_use]
     pub(crate) fn not_done(self, why: String) -> Self {
         Self { retryable: true, ..self.failing(why) }
+    }
+
+    /// Makes the command fail with the error of some broker groups, after the part of the others.
+    #[must_use]
+    pub(crate) fn beside(self, error: Option<proto::admin::Error>) -> Self {
+        Self { error: error.map(Box::new), ..self }
     }
 
     /// Adds a field to the JSON form.

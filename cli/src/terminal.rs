@@ -82,7 +82,10 @@ pub(crate) fn finish(program: &str, result: anyhow::Result<Report>, as_json: boo
             let mut out = io::stdout().lock();
             match report.write(as_json, &mut out).and_then(|()| out.flush()) {
                 Ok(()) => match report.failure() {
-                    None => return exit_code_of(&report),
+                    None => match report.error {
+                        Some(error) => failure::Failure::from(*error).into(),
+                        None => return exit_code_of(&report),
+                    },
                     Some(why) if report.retryable => {
                         failure::Failure::NotDone(why.to_owned()).into()
                     }

@@ -1,7 +1,6 @@
 //! Calls the admin API as one user, and collects the failures for the page.
 
 use std::{
-    fmt::Display,
     net::IpAddr,
     sync::{
         Arc,
@@ -10,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use axum::http::StatusCode;
 use futures::{StreamExt, future::BoxFuture, stream};
 use gateway_core::{
     admin::{NodeAdmin, Origin},
@@ -23,14 +21,18 @@ use proto::{
     acl::Actions,
     admin::{
         self, BrokerStatsRequest, BrokerStatsResponse, ListStatsRequest, ListStatsResponse,
-        admin_server::Admin, error::Fate,
+        admin_server::Admin,
+        error::{Cause, Fate},
     },
     header,
     scope::Scope,
-    users::{self, Permission, users_server::Users},
+    users::{Permission, users_server::Users},
     v2::{self, SendMessageResponse, SendResultEntry},
 };
+use raftmq_admin::{Call, Client, Speed};
 use tonic::{Code, Request, Response, Status, metadata::MetadataValue};
+
+use crate::problem::Problem;
 
 /// For reads that only a leader serves. Longer than the gateway waits for an election.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(3);
@@ -54,41 +56,21 @@ pub(crate) struct Services {
     pub(crate) transport: Transport,
 }
 
-/// A failure to show to the user.
-#[derive(Debug, Clone)]
-pub(crate) struct Problem {
-    pub(crate) status: StatusCode,
-    pub(crate) message: String,
-}
-
-impl Problem {
-    pub(crate) fn new(status: StatusCode, message: impl Display) -> Self {
-        Self { status, message: message.to_string() }
-    }
-
-    pub(crate) fn invalid(message: impl Display) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, message)
+/// The error of a call that the gateway has refused before it reached a service.
+fn to_error(status: &Status) -> admin::Error {
+    match status.code() {
+        Code::Unauthenticated | Code::PermissionDenied => {
+            admin::Error::new(Fate::Rejected, Cause::PermissionDenied, status.message())
+        }
+        _ => admin::Error::new(Fate::NotDone, Cause::Unspecified, status.message()),
     }
 }
 
-impl From<Status> for Problem {
-    fn from(status: Status) -> Self {
-        let code = match status.code() {
-            Code::Unauthenticated | Code::PermissionDenied => StatusCode::FORBIDDEN,
-            _ => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        Self::new(code, status.message())
-    }
-}
-
-impl From<admin::Error> for Problem {
-    fn from(error: admin::Error) -> Self {
-        let status = match error.fate() {
-            Fate::Rejected => StatusCode::BAD_REQUEST,
-            Fate::NotDone => StatusCode::SERVICE_UNAVAILABLE,
-            Fate::Unknown | Fate::Unspecified => StatusCode::GATEWAY_TIMEOUT,
-        };
-        Self::new(status, error.message)
+fn timeout_of<R: Call>() -> Duration {
+    match R::SPEED {
+        Speed::Status => STATUS_TIMEOUT,
+        Speed::State => READ_TIMEOUT,
+        Speed::Long => LONG_TIMEOUT,
     }
 }
 
@@ -111,72 +93,6 @@ impl Coverage {
             Self::Denied => "denied",
         }
     }
-}
-
-/// The request of an RPC.
-pub(crate) trait Rpc: Sized {
-    type Response: Default;
-    const TIMEOUT: Duration;
-
-    fn call(services: &Services, request: Request<Self>) -> Reply<'_, Self::Response>;
-    fn take_error(response: &mut Self::Response) -> Option<admin::Error>;
-}
-
-macro_rules! rpcs {
-    ($($service:ident.$rpc:ident($request:ident) -> $response:ident, $timeout:ident;)*) => {$(
-        impl Rpc for $service::$request {
-            type Response = $service::$response;
-            const TIMEOUT: Duration = $timeout;
-
-            fn call(services: &Services, request: Request<Self>) -> Reply<'_, Self::Response> {
-                services.$service.$rpc(request)
-            }
-
-            fn take_error(response: &mut Self::Response) -> Option<admin::Error> {
-                response.error.take()
-            }
-        }
-    )*};
-}
-
-rpcs! {
-    admin.cluster_status(ClusterStatusRequest) -> ClusterStatusResponse, STATUS_TIMEOUT;
-    admin.raft_status(RaftStatusRequest) -> RaftStatusResponse, STATUS_TIMEOUT;
-    admin.describe_replicas(DescribeReplicasRequest) -> DescribeReplicasResponse, READ_TIMEOUT;
-    admin.list_topics(ListTopicsRequest) -> ListTopicsResponse, READ_TIMEOUT;
-    admin.describe_topic(DescribeTopicRequest) -> DescribeTopicResponse, READ_TIMEOUT;
-    admin.list_groups(ListGroupsRequest) -> ListGroupsResponse, READ_TIMEOUT;
-    admin.group_progress(GroupProgressRequest) -> GroupProgressResponse, READ_TIMEOUT;
-    admin.list_in_flight(ListInFlightRequest) -> ListInFlightResponse, READ_TIMEOUT;
-    admin.list_connections(ListConnectionsRequest) -> ListConnectionsResponse, READ_TIMEOUT;
-    admin.list_timers(ListTimersRequest) -> ListTimersResponse, READ_TIMEOUT;
-    admin.list_transactions(ListTransactionsRequest) -> ListTransactionsResponse, READ_TIMEOUT;
-    admin.list_stats(ListStatsRequest) -> ListStatsResponse, READ_TIMEOUT;
-    admin.list_lite_topics(ListLiteTopicsRequest) -> ListLiteTopicsResponse, READ_TIMEOUT;
-    admin.list_specs(ListSpecsRequest) -> ListSpecsResponse, STATUS_TIMEOUT;
-    admin.list_quotas(ListQuotasRequest) -> ListQuotasResponse, STATUS_TIMEOUT;
-    admin.list_handovers(ListHandoversRequest) -> ListHandoversResponse, READ_TIMEOUT;
-    admin.browse_messages(BrowseMessagesRequest) -> BrowseMessagesResponse, LONG_TIMEOUT;
-    admin.preview_retention(PreviewRetentionRequest) -> PreviewRetentionResponse, LONG_TIMEOUT;
-    admin.track_retries(TrackRetriesRequest) -> TrackRetriesResponse, LONG_TIMEOUT;
-    admin.resend_dead_letters(ResendDeadLettersRequest) -> ResendDeadLettersResponse, LONG_TIMEOUT;
-    users.list_users(ListUsersRequest) -> ListUsersResponse, READ_TIMEOUT;
-    admin.query_messages(QueryMessagesRequest) -> QueryMessagesResponse, LONG_TIMEOUT;
-    admin.query_traces(QueryTracesRequest) -> QueryTracesResponse, READ_TIMEOUT;
-    admin.track_message(TrackMessageRequest) -> TrackMessageResponse, LONG_TIMEOUT;
-    admin.alter_spec(AlterSpecRequest) -> AlterSpecResponse, LONG_TIMEOUT;
-    admin.scan_messages(ScanMessagesRequest) -> ScanMessagesResponse, LONG_TIMEOUT;
-    admin.read_pending(ReadPendingRequest) -> ReadPendingResponse, READ_TIMEOUT;
-    admin.resend_message(ResendMessageRequest) -> ResendMessageResponse, LONG_TIMEOUT;
-    admin.purge_messages(PurgeMessagesRequest) -> PurgeMessagesResponse, LONG_TIMEOUT;
-    admin.change(ChangeRequest) -> ChangeResponse, LONG_TIMEOUT;
-    admin.reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse, LONG_TIMEOUT;
-    admin.forget_topic(ForgetTopicRequest) -> ForgetTopicResponse, LONG_TIMEOUT;
-    admin.skip_retries(SkipRetriesRequest) -> SkipRetriesResponse, LONG_TIMEOUT;
-    admin.redrive_dead_letters(RedriveDeadLettersRequest) -> RedriveDeadLettersResponse, LONG_TIMEOUT;
-    admin.resolve_transaction(ResolveTransactionRequest) -> ResolveTransactionResponse, LONG_TIMEOUT;
-    admin.transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse, LONG_TIMEOUT;
-    users.change_user(ChangeUserRequest) -> ChangeUserResponse, LONG_TIMEOUT;
 }
 
 /// The API for one HTTP request.
@@ -202,6 +118,18 @@ impl Api {
         }
     }
 
+    /// The same user's API, for work that outlasts the request.
+    pub(crate) fn detached(&self) -> Self {
+        Self {
+            services: Arc::clone(&self.services),
+            access: self.access.clone(),
+            origin: self.origin,
+            scope: self.scope.clone(),
+            problems: Mutex::default(),
+            requires_operator_secret: AtomicBool::new(false),
+        }
+    }
+
     /// Empty while `auth.mode` is off.
     pub(crate) fn user(&self) -> &str {
         self.access.as_ref().map_or("", Access::user)
@@ -218,21 +146,21 @@ impl Api {
     }
 
     /// The response, unless any part of the call failed.
-    pub(crate) async fn call<R: Rpc>(&self, message: R) -> Result<R::Response, Problem> {
-        let (response, problem) = self.partial(message, R::TIMEOUT).await;
+    pub(crate) async fn call<R: Call>(&self, message: R) -> Result<R::Response, Problem> {
+        let (response, problem) = self.partial(message, timeout_of::<R>()).await;
         problem.map_or(Ok(response), Err)
     }
 
     /// The response, even if partial. A failure is reported on the page.
-    pub(crate) async fn read<R: Rpc>(&self, message: R) -> R::Response {
-        let (response, problem) = self.partial(message, R::TIMEOUT).await;
+    pub(crate) async fn read<R: Call>(&self, message: R) -> R::Response {
+        let (response, problem) = self.partial(message, timeout_of::<R>()).await;
         problem.into_iter().for_each(|problem| self.report(problem));
         response
     }
 
     /// For details that a page can do without, so a failure is not reported. The call is made only
     /// if the user has `permission`.
-    pub(crate) async fn read_optional<R: Rpc>(
+    pub(crate) async fn read_optional<R: Call>(
         &self,
         permission: &Permission,
         message: R,
@@ -241,13 +169,13 @@ impl Api {
             return (R::Response::default(), Coverage::Denied);
         }
 
-        let (response, problem) = self.partial(message, R::TIMEOUT).await;
+        let (response, problem) = self.partial(message, timeout_of::<R>()).await;
         (response, if problem.is_some() { Coverage::Partial } else { Coverage::Complete })
     }
 
     /// Like [`Self::read_optional`], for a listing that needs no permission.
-    pub(crate) async fn read_quietly<R: Rpc>(&self, message: R) -> R::Response {
-        self.partial(message, R::TIMEOUT).await.0
+    pub(crate) async fn read_quietly<R: Call>(&self, message: R) -> R::Response {
+        self.partial(message, timeout_of::<R>()).await.0
     }
 
     /// Like [`Self::read`].
@@ -286,40 +214,55 @@ impl Api {
         self.services.transport.certificate_expiry()
     }
 
-    pub(crate) async fn partial<R: Rpc>(
+    pub(crate) async fn partial<R: Call>(
         &self,
         message: R,
         timeout: Duration,
     ) -> (R::Response, Option<Problem>) {
-        match R::call(&self.services, self.request(message, timeout)).await {
-            Ok(response) => {
-                let mut response = response.into_inner();
-                let error = R::take_error(&mut response);
+        match self.send_within(message, timeout).await {
+            Ok(mut response) => {
+                let error = R::error_of(&mut response).take();
                 (response, error.map(Problem::from))
             }
-            Err(status) => (R::Response::default(), Some(status.into())),
+            Err(error) => (R::Response::default(), Some(error.into())),
         }
+    }
+
+    async fn send_within<R: Call>(
+        &self,
+        message: R,
+        timeout: Duration,
+    ) -> Result<R::Response, admin::Error> {
+        let Services { admin, users, .. } = &*self.services;
+        let response = R::local(&**admin, &**users, self.request(message, timeout)).await;
+        response.map(Response::into_inner).map_err(|status| to_error(&status))
     }
 
     pub(crate) async fn broker_stats(&self, address: &str) -> Result<BrokerStatsResponse, Problem> {
         let request = self.request(BrokerStatsRequest {}, STATUS_TIMEOUT);
-        Ok(self.services.nodes.broker_stats(address, request).await?.into_inner())
+        let response = self.services.nodes.broker_stats(address, request).await;
+        Ok(response.map_err(|status| to_error(&status))?.into_inner())
     }
 
-    pub(crate) async fn send(&self, message: &v2::Message) -> Result<SendResultEntry, Problem> {
+    pub(crate) async fn send_message(
+        &self,
+        message: &v2::Message,
+    ) -> Result<SendResultEntry, admin::Error> {
         let mut request = self.request(SendMessageRequest::of([message]), LONG_TIMEOUT);
         request.metadata_mut().insert(header::CLIENT_ID, MetadataValue::from_static("console"));
-        let mut response = (self.services.send)(request).await?.into_inner();
+        let response = (self.services.send)(request).await;
+        let mut response = response.map_err(|status| to_error(&status))?.into_inner();
 
         let status = response.status.take().unwrap_or_default();
         // RocketMQ's codes are HTTP's with two more digits.
-        let code = match status.code / 100 {
+        let (fate, cause) = match status.code / 100 {
             200 => return Ok(response.entries.pop().unwrap_or_default()),
-            401 | 403 => StatusCode::FORBIDDEN,
-            400..500 => StatusCode::BAD_REQUEST,
-            _ => StatusCode::GATEWAY_TIMEOUT,
+            401 | 403 => (Fate::Rejected, Cause::PermissionDenied),
+            429 => (Fate::Rejected, Cause::LimitReached),
+            400..500 => (Fate::Rejected, Cause::Unspecified),
+            _ => (Fate::Unknown, Cause::NoResponse),
         };
-        Err(Problem::new(code, status.message))
+        Err(admin::Error::new(fate, cause, status.message))
     }
 
     /// Adds a failure to the page, unless it has one of that kind: its calls mostly fail together.
@@ -348,6 +291,12 @@ impl Api {
             request.extensions_mut().insert(access.clone());
         }
         request
+    }
+}
+
+impl Client for Api {
+    async fn send<R: Call>(&self, request: R) -> Result<R::Response, admin::Error> {
+        self.send_within(request, timeout_of::<R>()).await
     }
 }
 

@@ -8,7 +8,7 @@
 //! | `config`, `server` | the settings; the port and its connections |
 //! | `routes` | maps paths to handlers |
 //! | `http` | shared state, the checks on every request, login |
-//! | `api` | calls the admin API for one user |
+//! | `api`, `problem` | calls the admin API for one user; its failures |
 //! | `pages` | the handlers that only read |
 //! | `actions`, `plan` | changes: form, confirmation, execution |
 //! | `locale` | translations and the time zone |
@@ -22,6 +22,7 @@ mod http;
 mod locale;
 mod pages;
 mod plan;
+mod problem;
 mod routes;
 mod server;
 mod view;

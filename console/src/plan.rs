@@ -1,66 +1,70 @@
-//! A planned action: its description for the user, and its calls.
+//! A planned action: its description for the user, its call, and the outcome of that.
 
-use std::{collections::BTreeSet, fmt::Display};
+use std::{
+    fmt::Display,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
+use futures::future::{BoxFuture, Shared};
 use minijinja::{Value, context};
 use proto::{
     Topic,
     admin::{
-        AlterSpecRequest, ChangeRequest, ForgetTopicRequest, PurgeMessagesRequest,
-        RedriveDeadLettersRequest, ResendDeadLettersRequest, ResendMessageRequest,
-        ResetOffsetsRequest, ResolveTransactionRequest, TransferLeaderRequest,
-        change_request::Change,
+        AlterSpecRequest, Error, MessageCount, ResolveTransactionRequest, TransferLeaderRequest,
+        error::Fate, operation::Kind,
     },
     users::ChangeUserRequest,
     v2,
 };
+use raftmq_admin::{Call, Client, Summary, wording};
 
 use crate::{
-    api::{Api, Problem},
-    http::link,
-    locale::{Text, text, tr},
+    api::Api,
+    http::{Params, link},
+    locale::{Text, text},
+    problem::{Problem, explained},
 };
 
+/// An operation makes no further call after this long, so that its page comes in time.
+const TIME_LIMIT: Duration = Duration::from_secs(15);
+/// Queues in the preview of a reset.
+const QUEUES_SHOWN: usize = 128;
+
+#[derive(Clone)]
 pub(crate) enum Step {
     Alter(Box<AlterSpecRequest>),
-    Delete(Change),
-    ForgetTopic(ForgetTopicRequest),
-    Purge(PurgeMessagesRequest),
-    ResendMessage(ResendMessageRequest),
-    Reset(ResetOffsetsRequest),
-    Redrive(RedriveDeadLettersRequest),
-    Resend(ResendDeadLettersRequest),
+    /// The plan of an operation.
+    Operation(Box<Summary>),
     Resolve(ResolveTransactionRequest),
     Transfer(TransferLeaderRequest),
     ChangeUser(ChangeUserRequest),
     Send(Topic, v2::Message),
 }
 
-#[derive(Default)]
+impl Step {
+    pub(crate) async fn plan(api: &Api, operation: Kind) -> Result<Self, Problem> {
+        Ok(Self::Operation(Box::new(Box::pin(Summary::plan(api, operation, TIME_LIMIT)).await?)))
+    }
+}
+
 pub(crate) struct Plan {
     /// Also written to the audit log.
     pub(crate) title: Text,
     /// The cluster that the calls are limited to.
     pub(crate) cluster: Option<String>,
-    /// A preview of the queues that a reset moves.
-    pub(crate) queues: Value,
     /// The page to go to when it is cancelled.
     back: String,
     /// The page to go to when it is done.
     next: String,
     warning: &'static str,
     details: Vec<(&'static str, String)>,
-    steps: Vec<Step>,
+    pub(crate) step: Step,
 }
 
 impl Plan {
     pub(crate) fn new(title: Text, back: String, step: Step) -> Self {
-        Self { title, next: back.clone(), back, steps: vec![step], ..Self::default() }
-    }
-
-    pub(crate) fn then(mut self, steps: impl IntoIterator<Item = Step>) -> Self {
-        self.steps.extend(steps);
-        self
+        Self { title, cluster: None, next: back.clone(), back, warning: "", details: vec![], step }
     }
 
     pub(crate) fn leading_to(self, next: String) -> Self {
@@ -85,128 +89,154 @@ impl Plan {
             back => &self.back,
             next => &self.next,
             warning => self.warning,
-            queues => &self.queues,
             details => details.map(|(name, value)| context! { name => *name, value }).collect::<Value>(),
+            summary => if let Step::Operation(plan) = &self.step { Some(summary(plan)) } else { None },
         }
-    }
-
-    /// Stops at the first failure.
-    pub(crate) async fn execute(self, api: &Api) -> Outcome {
-        let mut outcome = Outcome::default();
-        for step in self.steps {
-            match step.execute(api).await {
-                Ok(StepResult::Applied(line)) => outcome.results.push(tr(&line).to_owned()),
-                Ok(StepResult::Dropped(repeat)) => outcome.repeat = Some(repeat),
-                Err(problem) => {
-                    outcome.failure = Some(problem);
-                    break;
-                }
-            }
-        }
-        outcome
     }
 }
 
-/// The outcome of a confirmed plan.
+/// The counts of a plan or of an outcome.
+fn summary(summary: &Summary) -> Value {
+    let words = |items: Vec<MessageCount>| -> Value {
+        items.iter().map(|item| Text(wording::count(item)).to_string()).collect()
+    };
+    let queues = summary.queues().take(QUEUES_SHOWN).map(|queue| {
+        context! {
+            broker => &queue.broker_name,
+            queue => queue.queue_id,
+            before => queue.from_offset,
+            after => queue.to_offset,
+            skipped => queue.skipped,
+            replayed => queue.replayed,
+        }
+    });
+
+    context! {
+        is_loss => wording::is_loss(&summary.operation),
+        is_incomplete => summary.is_incomplete(),
+        effects => words(summary.effects()),
+        staying => words(summary.staying()),
+        queues => context! { rows => queues.collect::<Value>(), total => summary.queues().count() },
+        failures => summary.error().map(|error| by_broker(&error)),
+    }
+}
+
+/// The outcome in each broker group that an error names.
+fn by_broker(error: &Error) -> Value {
+    let state = |fate: Option<Fate>| Text(wording::outcome(fate)).to_string();
+    let done =
+        error.done_on.iter().map(|name| context! { name, state => state(None), is_done => true });
+    let failed = error.failures.iter().map(|failure| {
+        context! {
+            name => &failure.broker_name,
+            state => state(Some(failure.fate())),
+            why => explained(failure.cause(), &failure.message),
+        }
+    });
+    context! { rows => done.chain(failed).collect::<Value>() }
+}
+
+/// What a confirmed plan has done. It is worded later, in the language of each request for it.
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// A line for each step that was applied.
-    pub(crate) results: Vec<String>,
-    pub(crate) repeat: Option<Repeat>,
-    pub(crate) failure: Option<Problem>,
+    result: Option<Text>,
+    summary: Option<Summary>,
+    repeat: Option<Repeat>,
+    pub(crate) error: Option<Error>,
 }
 
 /// A send that was acknowledged but not stored, because its topic already has its key.
-pub(crate) struct Repeat {
+struct Repeat {
     /// The id of the message that has the key.
-    pub(crate) first_id: String,
+    first_id: String,
     /// The page that lists that message.
-    pub(crate) link: String,
+    link: String,
 }
 
-enum StepResult {
-    Applied(String),
-    Dropped(Repeat),
+impl Outcome {
+    fn done(result: Text) -> Self {
+        Self { result: Some(result), ..Self::default() }
+    }
+
+    /// For the audit log.
+    pub(crate) fn in_words(&self) -> &str {
+        match (&self.error, &self.repeat) {
+            (Some(error), _) => &error.message,
+            (None, Some(_)) => "dropped as a repeat",
+            (None, None) => "done",
+        }
+    }
+
+    pub(crate) fn to_value(&self) -> Value {
+        let repeat =
+            |repeat: &Repeat| context! { first_id => &repeat.first_id, link => &repeat.link };
+        let partial = self.error.as_ref().filter(|error| !error.done_on.is_empty());
+
+        context! {
+            result => self.result.as_ref().map(Text::to_string),
+            summary => self.summary.as_ref().map(summary),
+            repeat => self.repeat.as_ref().map(repeat),
+            brokers => partial.map(by_broker),
+        }
+    }
 }
 
 impl Step {
-    async fn execute(self, api: &Api) -> Result<StepResult, Problem> {
-        let line: String = match self {
-            Self::Alter(request) => match api.call(*request).await?.topic {
-                Some(_) => "Topic saved.".into(),
-                None => "Consumer group saved.".into(),
+    pub(crate) async fn execute(self, api: &Api) -> Outcome {
+        let outcome = Box::pin(self.try_execute(api)).await;
+        outcome.unwrap_or_else(|error| Outcome { error: Some(error), ..Outcome::default() })
+    }
+
+    async fn try_execute(self, api: &Api) -> Result<Outcome, Error> {
+        Ok(Outcome::done(match self {
+            Self::Alter(request) => match call(api, *request).await?.topic {
+                Some(_) => text("Topic saved.", &[]),
+                None => text("Consumer group saved.", &[]),
             },
-            Self::Delete(change) => {
-                let absent = api.call(ChangeRequest { change: Some(change) }).await?.absent;
-                if absent { "It does not exist." } else { "Deleted." }.into()
-            }
-            Self::ForgetTopic(request) => {
-                let unread: u64 = api.call(request).await?.unread.values().sum();
-                text("Unread messages given up: {0}.", &[&unread]).to_string()
-            }
-            Self::Purge(request) => {
-                let purged = api.call(request).await?;
-                let result = if purged.has_more {
-                    "Messages deleted: {0}. There are more; repeat the purge."
-                } else {
-                    "Messages deleted: {0}."
-                };
-                text(result, &[&purged.messages]).to_string()
-            }
-            Self::ResendMessage(request) => {
-                api.call(request).await.map(|_| "Message resent.")?.into()
-            }
-            Self::Reset(request) => {
-                let queues = api.call(request).await?.queues;
-                text("Queues reset: {0}.", &[&queues.len()]).to_string()
-            }
-            Self::Redrive(request) => {
-                let response = api.call(request).await?;
-                let mut result =
-                    text("Dead letters redriven: {0}.", &[&response.count]).to_string();
-                let others = Vec::from_iter(BTreeSet::from_iter(response.other_groups));
-                if !others.is_empty() {
-                    let others =
-                        text("These consumer groups receive them too: {0}.", &[&others.join(", ")]);
-                    result = format!("{result} {others}");
-                }
-                result
-            }
-            Self::Resend(request) => {
-                let broker = request.broker_name.clone();
-                let chosen = request.offsets.len() as u64;
-                let count = api.call(request).await?.count;
-                let result = if count == chosen {
-                    "Dead letters resent on {0}: {1}."
-                } else {
-                    "Dead letters resent on {0}: {1} of {2}. The others were resent before, have expired, or their topic was deleted."
-                };
-                text(result, &[&broker, &count, &chosen]).to_string()
+            Self::Operation(plan) => {
+                return Ok(applied(plan.confirm(api, TIME_LIMIT, &|_| ()).await?));
             }
             Self::Resolve(request) => {
-                api.call(request).await.map(|_| "Transaction resolved.")?.into()
+                call(api, request).await?;
+                text("Transaction resolved.", &[])
             }
             Self::Transfer(request) => {
-                let leader = api.call(request).await?.leader_id;
-                text("Node {0} is the leader.", &[&leader]).to_string()
+                let leader = call(api, request).await?.leader_id;
+                text("Node {0} is the leader.", &[&leader])
             }
             Self::ChangeUser(request) => {
-                if api.call(request).await?.unchanged { "Nothing to change." } else { "Saved." }
-                    .into()
+                let is_unchanged = call(api, request).await?.unchanged;
+                text(if is_unchanged { "Nothing to change." } else { "Saved." }, &[])
             }
             Self::Send(topic, message) => return send(api, &topic, &message).await,
-        };
-        Ok(StepResult::Applied(line))
+        }))
     }
+}
+
+async fn call<R: Call>(api: &Api, request: R) -> Result<R::Response, Error> {
+    let mut response = api.send(request).await?;
+    R::error_of(&mut response).take().map_or(Ok(response), Err)
+}
+
+fn applied(summary: Summary) -> Outcome {
+    let error = summary.error();
+    let result = if error.is_some() || summary.is_incomplete() {
+        None
+    } else if summary.is_absent() {
+        Some(text("Nothing to change.", &[]))
+    } else {
+        Some(text("Done.", &[]))
+    };
+    Outcome { result, summary: Some(summary), repeat: None, error }
 }
 
 /// A repeat gets the response of the first message with its key. The console gives every message a
 /// new id, so another id in the response identifies a repeat.
-async fn send(api: &Api, topic: &Topic, message: &v2::Message) -> Result<StepResult, Problem> {
-    let sent = api.send(message).await?;
+async fn send(api: &Api, topic: &Topic, message: &v2::Message) -> Result<Outcome, Error> {
+    let sent = api.send_message(message).await?;
     let own_id = message.system_properties.as_ref().map(|system| system.message_id.as_str());
     if own_id == Some(sent.message_id.as_str()) {
-        return Ok(StepResult::Applied("Message sent.".to_owned()));
+        return Ok(Outcome::done(text("Message sent.", &[])));
     }
 
     // The first message may be delayed even if its repeat is not.
@@ -215,11 +245,17 @@ async fn send(api: &Api, topic: &Topic, message: &v2::Message) -> Result<StepRes
     } else {
         link("/timers", &[("topic", topic.as_str())])
     };
-    Ok(StepResult::Dropped(Repeat { first_id: sent.message_id, link: page }))
+    let repeat = Repeat { first_id: sent.message_id, link: page };
+    Ok(Outcome { repeat: Some(repeat), ..Outcome::default() })
 }
 
-/// A plan that waits for its user's confirmation.
+/// A plan that waits for its user's confirmation, and then for further ones.
 pub(crate) struct Pending {
     pub(crate) user: String,
     pub(crate) plan: Plan,
+    /// The action and the fields of the form that it was made from.
+    pub(crate) action: String,
+    pub(crate) form: Params,
+    /// Set by the first confirmation.
+    pub(crate) outcome: OnceLock<Shared<BoxFuture<'static, Arc<Outcome>>>>,
 }

@@ -12,10 +12,10 @@ use axum::{
 
 use crate::{
     actions,
-    api::Problem,
     http::{App, RequestContext, guard, login, preferences},
     locale::tr,
     pages,
+    problem::Problem,
 };
 
 pub(crate) fn router(app: Arc<App>) -> Router {

@@ -32,6 +32,7 @@ pub mod message;
 pub mod mock;
 pub mod name;
 pub mod net;
+pub mod operation;
 pub mod operator;
 pub mod placement;
 pub mod position;

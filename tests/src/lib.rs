@@ -32,6 +32,7 @@ pub mod node;
 pub mod object_store;
 pub mod official;
 pub mod official_load;
+pub mod operation;
 pub mod port_mapping;
 mod ports;
 pub mod producer;

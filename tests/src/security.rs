@@ -155,8 +155,11 @@ impl Secured {
             policies: resources.iter().map(policy).collect(),
             ..Account::default()
         };
-        let request =
-            ChangeUserRequest { name: name.to_owned(), change: Some(Change::Replace(account)) };
+        let request = ChangeUserRequest {
+            name: name.to_owned(),
+            change: Some(Change::Replace(account)),
+            dry_run: false,
+        };
         let rpc = Rpc::new(self.cluster.nameservers[0].address).signing(Some(self.admin.clone()));
         let response = UsersClient::new(rpc.signed_channel()).change_user(request).await;
         assert_eq!(response.expect("a response").into_inner().error, None);

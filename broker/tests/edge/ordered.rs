@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use proto::{
-    admin::{ExponentialBackoff, GroupConfig, PutGroupRequest, RedriveDeadLettersRequest},
+    admin::{
+        ApplyOperationRequest, ExponentialBackoff, GroupConfig, PutGroupRequest,
+        RedriveDeadLetters, operation::Kind,
+    },
     v2::{
         ForwardMessageToDeadLetterQueueRequest, Message, ReceiveMessageRequest,
         telemetry_command::Command,
@@ -163,13 +166,14 @@ async fn a_message_given_up_is_a_dead_letter_and_can_be_put_back() {
     assert_eq!(dead[0].topic.as_ref().unwrap().name, "%DLQ%g");
     assert_eq!(system.message_id, "1");
 
-    let redrive = RedriveDeadLettersRequest { group: "g".into(), ..Default::default() };
-    let response = client.admin().redrive_dead_letters(redrive.clone()).await.unwrap().into_inner();
-    assert_eq!((response.error, response.count), (None, 1));
+    let redrive = RedriveDeadLetters { group: "g".into(), ..Default::default() };
+    let redrive = ApplyOperationRequest::from(Kind::RedriveDeadLetters(redrive));
+    let response = client.admin().apply_operation(redrive.clone()).await.unwrap().into_inner();
+    assert_eq!((response.error, response.outcomes[0].effects[0].count), (None, 1));
     let again = client.receive(poll("g", "t")).await.messages;
     assert_eq!((bodies(&again), attempts(&again)), (vec!["1"], vec![1]));
-    let response = client.admin().redrive_dead_letters(redrive).await.unwrap().into_inner();
-    assert_eq!((response.error, response.count), (None, 0), "once each");
+    let response = client.admin().apply_operation(redrive).await.unwrap().into_inner();
+    assert_eq!((response.error, response.outcomes[0].effects.len()), (None, 0), "once each");
     let mut forged = again[0].clone();
     forged.system_properties.as_mut().unwrap().receipt_handle = Some("x".into());
     assert_eq!(give_up(&client, &forged).await, STALE);

@@ -111,8 +111,7 @@ async fn finds_nothing(session: &Session, lookups: Vec<Lookup>) -> bool {
         let is_empty = match lookup {
             Lookup::Topic(name) => {
                 let request = DescribeTopicRequest { topic: name.to_string() };
-                let call =
-                    session.call(request, |mut c, r| async move { c.describe_topic(r).await });
+                let call = session.partial(request);
                 call.await.is_ok_and(|response| {
                     matches!(Failure::of(response.error), Err(Failure::Rejected(_)))
                 })

@@ -344,7 +344,7 @@ fn a_broker_is_closed_for_what_other_brokers_take_too() {
 
 #[test]
 fn a_group_is_put_where_another_one_is() {
-    use admin::reset_offsets_request::To;
+    use admin::reset_offsets::To;
     let cluster = Cluster::start();
     cluster.json("updateTopic -t orders");
     let made = cluster.json("cloneGroupOffset -s billing -d audit -t orders --yes");

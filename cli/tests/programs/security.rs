@@ -50,7 +50,7 @@ impl Users for FakeUsers {
     ) -> Result<Response<ChangeUserResponse>, Status> {
         let mut state = self.0.lock().unwrap();
         state.scopes.push(Scope::read(request.metadata()).cluster);
-        let ChangeUserRequest { name, change } = request.into_inner();
+        let ChangeUserRequest { name, change, .. } = request.into_inner();
         let error = (name == "unlucky").then(|| admin::Error {
             fate: admin::error::Fate::NotDone.into(),
             message: "no leader".into(),

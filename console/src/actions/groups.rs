@@ -1,22 +1,23 @@
 //! Creates, changes and deletes consumer groups.
 
-use humantime_serde::re::humantime;
+use std::num::NonZeroU32;
+
 use proto::{
     ConsumerGroup,
     admin::{
-        AlterSpecRequest, GroupConfig, GroupSpec, ListGroupsRequest, RetryBackoff,
-        change_request::Change,
+        AlterSpecRequest, GroupConfig, GroupSpec, ListGroupsRequest, RetryBackoff, operation::Kind,
     },
     clock::millis,
     spec::DEFAULT_ATTEMPTS,
+    units::parse_duration,
 };
 
-use super::unread;
+use super::{specs, unread};
 use crate::{
-    api::Problem,
-    http::{Params, RequestContext, link},
+    http::{RequestContext, link},
     locale::{text, tr},
     plan::{Plan, Step},
+    problem::Problem,
     view::format,
 };
 
@@ -45,67 +46,50 @@ pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
     Ok(())
 }
 
-pub(super) async fn put(ctx: &mut RequestContext) -> Result<Plan, Problem> {
-    let existing = find(ctx).await?;
+pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     let form = &ctx.params;
-    let name = form.text("name").to_owned();
-    let page = link("/group", &[("name", &name)]);
-    let (title, back) = match existing {
-        Some(_) if form.has("edit") => ("Change consumer group {0}", page.clone()),
-        Some(_) => return Err(Problem::invalid(text("consumer group {0} exists", &[&name]))),
-        None => ("Create consumer group {0}", "/groups".to_owned()),
-    };
-    let before = existing.unwrap_or_default();
-    let enabled = !form.has("disabled");
-    let fifo = form.has("fifo");
-    let max_attempts = form.required::<std::num::NonZeroU32>("max_attempts")?.get();
-    let ignore_order = form.optional("ignore_order")?;
+    let name = form.required::<ConsumerGroup>("name")?.to_string();
+    let max_attempts = form.required::<NonZeroU32>("max_attempts")?.get();
     let expire_unread = unread::chosen(form)?;
+
     let mut change = GroupSpec {
         group: name.clone(),
-        enabled: (enabled == before.disabled).then_some(enabled),
-        fifo: Some(fifo),
-        max_attempts: Some(max_attempts),
-        ignore_order,
+        // Enabling needs the permission Update, and a new consumer group is enabled anyway.
+        enabled: form
+            .changed_flag("disabled")
+            .filter(|off| *off || form.has("edit"))
+            .map(|off| !off),
+        fifo: form.changed_flag("fifo"),
+        max_attempts: form.is_changed("max_attempts").then_some(max_attempts),
+        ignore_order: form.optional("ignore_order")?,
         expire_unread,
         ..Default::default()
     };
-    if form.has("backoff") {
-        let step = |text: &String| humantime::parse_duration(text).map(millis);
-        let parsed: Result<_, _> = form.list("backoff").iter().map(step).collect();
-        let backoff = change.backoff.insert(RetryBackoff::default());
-        backoff.steps_ms = parsed.map_err(|error| Problem::invalid(format!("backoff: {error}")))?;
+    if form.has("backoff") && form.is_changed("backoff") {
+        let steps = form.list("backoff").into_iter().map(|step| parse_duration(&step).map(millis));
+        let steps = steps.collect::<Result<_, _>>();
+        let steps_ms = steps.map_err(|error| Problem::invalid(format!("backoff: {error}")))?;
+        change.backoff = Some(RetryBackoff { steps_ms, exponential: None });
     }
-    let backoff =
-        steps(change.backoff.as_ref().map_or(&before.backoff_ms, |backoff| &backoff.steps_ms));
-    let request = AlterSpecRequest {
-        group: Some(change),
-        create_only: !form.has("edit"),
-        ..Default::default()
+
+    let page = link("/group", &[("name", &name)]);
+    let (title, back) = if form.has("edit") {
+        ("Change consumer group {0}", page.clone())
+    } else {
+        ("Create consumer group {0}", "/groups".to_owned())
     };
-    let order = match (fifo, ignore_order) {
-        (true, _) => "FIFO",
-        (false, Some(true)) => tr("concurrent"),
-        (false, None) if form.has("edit") && !before.fifo => tr("unchanged"),
-        (false, _) => tr("FIFO topics in order"),
-    };
-    let plan = Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
-        .leading_to(page)
-        .detail("Delivery order", order)
-        .detail("Maximum attempts", max_attempts)
-        .detail("Retry backoff", backoff)
-        .detail("Delivery", if enabled { tr("enabled") } else { tr("disabled") });
-    Ok(unread::describe(plan, expire_unread))
+    let request = AlterSpecRequest { group: Some(change), ..Default::default() };
+    let title = text(title, &[&name]);
+    let plan = specs::plan(ctx, title, back, request).await?;
+    Ok(unread::describe(plan.leading_to(page), expire_unread))
 }
 
-pub(super) fn delete(form: &Params) -> Result<Plan, Problem> {
-    let name = form.required::<ConsumerGroup>("name")?.to_string();
+pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let name = ctx.params.required::<ConsumerGroup>("name")?.to_string();
     let title = text("Delete consumer group {0}", &[&name]);
-    Ok(Plan::new(
-        title,
-        link("/group", &[("name", &name)]),
-        Step::Delete(Change::DeleteGroup(name)),
-    )
-    .leading_to("/groups".to_owned())
-    .warning("Its offsets are deleted, so its unread messages can expire. Consumers that go on start at the oldest retained message. Its retries and dead letters stay, the dead letters until they are discarded."))
+    let back = link("/group", &[("name", &name)]);
+
+    Ok(Plan::new(title, back, Step::plan(&ctx.api, Kind::DeleteGroup(name)).await?)
+        .leading_to("/groups".to_owned())
+        .warning("Its offsets are deleted, so its unread messages can expire. Consumers that go on start at the oldest retained message. Its retries and dead letters stay, the dead letters until they are discarded."))
 }

@@ -5,10 +5,10 @@ use std::num::NonZeroU64;
 use proto::{BrokerName, admin::TransferLeaderRequest};
 
 use crate::{
-    api::Problem,
     http::Params,
     locale::{text, tr},
     plan::{Plan, Step},
+    problem::Problem,
 };
 
 pub(super) fn transfer(form: &Params) -> Result<Plan, Problem> {

@@ -1,31 +1,36 @@
-//! Sends a test message, resends messages and dead letters, and resolves a transaction.
+//! Sends a test message, resends a stored one, and resolves a transaction.
 
-use std::num::NonZeroU64;
+use std::time::Duration;
 
+use axum::http::StatusCode;
 use proto::{
     ConsumerGroup, Topic, TransactionId,
+    acl::Actions,
     admin::{
-        ReadPendingRequest, RedriveDeadLettersRequest, ResendDeadLettersRequest,
-        ResendMessageRequest, ResolveTransactionRequest,
+        ListTopicsRequest, ReadPendingRequest, ResendMessage, ResolveTransactionRequest,
+        operation::Kind,
     },
     clock::wall_now,
-    message::message_type,
+    message::{Rules, check, check_type, message_type},
+    queues::can_write,
+    users::Permission,
     v2::{self, Encoding, SystemProperties},
 };
 
 use crate::{
-    api::Problem,
-    http::{Params, RequestContext, link},
+    api::Api,
+    http::{RequestContext, link},
     locale::{text, tr},
-    pages::{dead_letters::selection, pending, stats::DEAD_LETTER_PREFIX},
+    pages::pending,
     plan::{Plan, Step},
+    problem::Problem,
     view::{body, format},
 };
 
 /// Bytes of the body on the confirmation page.
 const PREVIEW_BYTES: usize = 500;
 
-pub(super) fn send(ctx: &RequestContext) -> Result<Plan, Problem> {
+pub(super) async fn send(ctx: &mut RequestContext) -> Result<Plan, Problem> {
     let form = &ctx.params;
     let topic: Topic = form.required("topic")?;
     // Browsers send the line breaks of a text area as CRLF.
@@ -62,6 +67,8 @@ pub(super) fn send(ctx: &RequestContext) -> Result<Plan, Problem> {
     };
     let kind = message_type(&message);
     message.system_properties.iter_mut().for_each(|system| system.set_message_type(kind));
+    check_send(&mut ctx.api, &topic, &message).await?;
+
     let next = match due {
         Some(_) => link("/timers", &[("topic", topic.as_str())]),
         None => link("/messages", &[("topic", topic.as_str()), ("id", &id)]),
@@ -82,63 +89,48 @@ pub(super) fn send(ctx: &RequestContext) -> Result<Plan, Problem> {
         .detail("Body", body::text(content.as_bytes(), PREVIEW_BYTES)))
 }
 
-pub(super) fn redrive(form: &Params) -> Result<Plan, Problem> {
-    let group = form.required::<ConsumerGroup>("group")?.to_string();
-    let max = form.optional::<NonZeroU64>("maximum")?.map(NonZeroU64::get);
-    let to_all = form.has("all_groups");
-    let mut request = RedriveDeadLettersRequest { max: max.unwrap_or(0), ..Default::default() };
-    if to_all { &mut request.group } else { &mut request.only_group }.clone_from(&group);
-    let title = text("Redrive the dead letters of {0}", &[&group]);
-    Ok(Plan::new(title, "/dead-letters".to_owned(), Step::Redrive(request))
-        .leading_to(link("/group", &[("name", &group)]))
-        .detail(
-            "Messages",
-            max.map_or(tr("all that were not resent or redriven before").to_owned(), |max| {
-                text("at most {0} in each broker group", &[&max]).to_string()
-            }),
-        )
-        .detail(
-            "Delivered to",
-            if to_all { tr("every consumer group of their topics") } else { &group },
-        ))
+/// Refuses what the send would, but for the limits that the brokers' settings give.
+async fn check_send(api: &mut Api, topic: &Topic, message: &v2::Message) -> Result<(), Problem> {
+    if !api.may(&Permission::topic(topic.as_str(), Actions::PUB)) {
+        let why = text("sending needs the permission Pub on {0}", &[topic]);
+        return Err(Problem::new(StatusCode::FORBIDDEN, why));
+    }
+    let rules = Rules { max_body: usize::MAX, max_delay: Duration::from_secs(u32::MAX.into()) };
+    check(message, &rules, wall_now()).map_err(Problem::invalid)?;
+
+    // A topic that is not listed may be created on use.
+    api.scope.topic = Some(topic.clone());
+    let listed = api.read_quietly(ListTopicsRequest {}).await.topics;
+    api.scope.topic = None;
+    let mut configs = listed.into_iter().filter_map(|info| info.config);
+    let Some(config) = configs.find(|config| config.topic == topic.as_str()) else { return Ok(()) };
+
+    if !v2::Permission::try_from(config.permission).is_ok_and(can_write) {
+        return Err(Problem::invalid(text("the permission of {0} forbids sends", &[topic])));
+    }
+    let accepted: Vec<_> =
+        config.accepts.iter().filter_map(|kind| (*kind).try_into().ok()).collect();
+    check_type(message, &accepted).map_err(Problem::invalid)
 }
 
-pub(super) fn resend(form: &Params) -> Result<Plan, Problem> {
-    let group = form.required::<ConsumerGroup>("group")?.to_string();
-    let selected = selection(form)?;
-    let count: usize = selected.values().map(Vec::len).sum();
-    let lines = selected.iter().map(|(broker, offsets)| {
-        format!("{broker}: {}", offsets.iter().map(u64::to_string).collect::<Vec<_>>().join(", "))
-    });
-    let lines = lines.collect::<Vec<_>>().join("\n");
-    let mut steps = selected.into_iter().map(|(broker, offsets)| {
-        let request =
-            ResendDeadLettersRequest { group: group.clone(), broker_name: broker.into(), offsets };
-        Step::Resend(request)
-    });
-    let back = link("/messages", &[("topic", &format!("{DEAD_LETTER_PREFIX}{group}"))]);
-    let title = text("Resend {0} of the dead letters of {1}", &[&count, &group]);
-    Ok(Plan::new(title, back, steps.next().expect("a selection is not empty"))
-        .then(steps)
-        .detail("Offsets", lines)
-        .detail("Delivered to", &group))
-}
-
-pub(super) fn resend_message(form: &Params) -> Result<Plan, Problem> {
-    let request = ResendMessageRequest {
+pub(super) async fn resend(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let form = &ctx.params;
+    let resend = ResendMessage {
         group: form.required::<ConsumerGroup>("group")?.to_string(),
         topic: form.required::<Topic>("topic")?.to_string(),
         broker_name: form.text("broker").to_owned(),
         queue_id: form.required("queue")?,
         offset: form.required("offset")?,
+        ..Default::default()
     };
     let place = ["topic", "broker", "queue", "offset"].map(|name| (name, form.text(name)));
-    let title = text("Resend a message of {0} to {1}", &[&request.topic, &request.group]);
-    Ok(Plan::new(title, link("/message", &place), Step::ResendMessage(request))
+    let title = text("Resend a message of {0} to {1}", &[&resend.topic, &resend.group]);
+
+    let step = Step::plan(&ctx.api, Kind::ResendMessage(resend)).await?;
+    Ok(Plan::new(title, link("/message", &place), step)
         .detail("Broker group", form.text("broker"))
         .detail("Queue", form.text("queue"))
-        .detail("Offset", form.text("offset"))
-        .detail("Delivered to", form.text("group")))
+        .detail("Offset", form.text("offset")))
 }
 
 pub(super) async fn resolve(ctx: &RequestContext) -> Result<Plan, Problem> {

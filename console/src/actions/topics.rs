@@ -4,21 +4,20 @@ use proto::{
     Topic,
     admin::{
         AlterSpecRequest, ClusterStatusRequest, DescribeTopicRequest, PreviewRetentionRequest,
-        PurgeMessagesRequest, TopicHost, TopicInfo, TopicOptions, TopicSpec,
-        change_request::Change,
+        PurgeMessages, TopicHost, TopicInfo, TopicOptions, TopicSpec, operation::Kind,
     },
     clock::{millis, wall_now},
     units::format_size,
     v2::{MessageType, Permission},
 };
 
-use super::unread;
+use super::{specs, unread};
 use crate::{
-    api::{Api, Problem},
+    api::Api,
     http::{RequestContext, link},
     locale::{text, tr},
-    pages::topics::retained,
     plan::{Plan, Step},
+    problem::Problem,
     view::format,
 };
 
@@ -66,45 +65,35 @@ pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
 pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     let form = &ctx.params;
     let name = form.required::<Topic>("name")?.to_string();
-    let permission = Permission::from_str_name(form.text("permission"));
-    let permission = permission.ok_or_else(|| Problem::invalid(tr("permission: choose one")))?;
+    let expire_unread = unread::chosen(form)?;
+    let mut change =
+        TopicSpec { topic: name.clone(), hosts: hosts(ctx).await?, ..Default::default() };
+
     let types = message_types().filter(|kind| form.has(kind.as_str_name()));
-    let types: Vec<i32> = types.map(Into::into).collect();
-    if types.is_empty() {
+    change.accepts = types.map(Into::into).collect();
+    if change.accepts.is_empty() {
         return Err(Problem::invalid(tr("message types: choose at least one")));
     }
+    if !message_types().any(|kind| form.is_changed(kind.as_str_name())) {
+        change.accepts.clear();
+    }
+
+    // A retention needs the permission Update, so a new topic has one only if the form does.
+    let is_set = |field| form.is_changed(field) && (form.has("edit") || form.has(field));
     let ms = match form.text("retention") {
         "forever" => u64::MAX,
         _ => form.duration("retention")?.map_or(0, millis),
     };
-    let bytes = form.size("retention_bytes")?.unwrap_or(0);
-    let queues = form.required("queues")?;
-    let broker_names = form.list("brokers");
-
-    let existing = existing(ctx).await?;
-    let create_only = existing.is_none();
-    let before = existing.unwrap_or_default();
-    let sets_retention = (ms, bytes) != (before.retention_ms, before.retention_bytes);
-    let mut change = TopicSpec {
+    change.retention_ms = is_set("retention").then_some(ms);
+    change.retention_bytes =
+        is_set("retention_bytes").then_some(form.size("retention_bytes")?.unwrap_or(0));
+    let limits = PreviewRetentionRequest {
         topic: name.clone(),
-        accepts: types.clone(),
-        retention_ms: sets_retention.then_some(ms),
-        retention_bytes: sets_retention.then_some(bytes),
+        ms: change.retention_ms,
+        bytes: change.retention_bytes,
         ..Default::default()
     };
-    let hosts =
-        if broker_names.is_empty() { all_brokers(ctx).await? } else { broker_names.clone() };
-    for broker_name in hosts {
-        let host = TopicHost {
-            broker_name,
-            write_queues: Some(queues),
-            permission: Some(permission.into()),
-            ..Default::default()
-        };
-        change.hosts.push(host);
-    }
 
-    let expire_unread = unread::chosen(form)?;
     if expire_unread.is_some() {
         // Without a name it applies to all broker groups of the topic, whatever the form lists.
         let options = Some(TopicOptions { expire_unread, ..Default::default() });
@@ -112,54 +101,48 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     }
 
     let page = link("/topic", &[("name", &name)]);
-    let (title, back) = if create_only {
-        ("Create topic {0}", "/topics".to_owned())
-    } else {
+    let (title, back) = if form.has("edit") {
         ("Change topic {0}", page.clone())
-    };
-    let brokers =
-        if broker_names.is_empty() { tr("all").to_owned() } else { broker_names.join(", ") };
-    let request = AlterSpecRequest { topic: Some(change), create_only, ..Default::default() };
-    let order_warning =
-        if create_only { String::new() } else { order_warning(&ctx.api, request.clone()).await };
-    let plan = Plan::new(text(title, &[&name]), back, Step::Alter(request.into()))
-        .leading_to(page)
-        .detail("Broker groups", brokers)
-        .detail("Queues in each", queues)
-        .detail("Message types", format::message_types(&types).join(", "))
-        .detail("Permission", format::permission(permission.into()))
-        .detail(
-            "Retention",
-            if ms == 0 { tr("broker default").into() } else { format::retention(ms) },
-        )
-        .detail("Size limit", if bytes == 0 { tr("none").into() } else { format::bytes(bytes) });
-    let plan = if order_warning.is_empty() {
-        plan
     } else {
-        plan.warning("This change can reorder messages.").detail("Order", order_warning)
+        ("Create topic {0}", "/topics".to_owned())
     };
-    let plan = unread::describe(plan, expire_unread);
-    if create_only || !sets_retention {
-        return Ok(plan);
+    let request = AlterSpecRequest { topic: Some(change), ..Default::default() };
+    let title = text(title, &[&name]);
+    let plan = specs::plan(ctx, title, back, request).await?;
+    let plan = unread::describe(plan.leading_to(page), expire_unread);
+
+    if form.has("edit") && limits.ms.or(limits.bytes).is_some() {
+        return Ok(warn_of_expiry(&ctx.api, plan, limits).await);
     }
-    let preview = PreviewRetentionRequest {
-        topic: name,
-        ms: Some(ms),
-        bytes: (bytes != before.retention_bytes).then_some(bytes),
-        ..Default::default()
+    Ok(plan)
+}
+
+/// The changes of the queues. A broker group that an edit adds to the list gets both settings.
+async fn hosts(ctx: &RequestContext) -> Result<Vec<TopicHost>, Problem> {
+    let form = &ctx.params;
+    let permission = Permission::from_str_name(form.text("permission"));
+    let permission = permission.ok_or_else(|| Problem::invalid(tr("permission: choose one")))?;
+    let queues = form.required("queues")?;
+
+    let mut names = form.list("brokers");
+    if names.is_empty() {
+        let groups = ctx.api.call(ClusterStatusRequest {}).await?.groups;
+        names.extend(groups.into_iter().map(|group| group.broker_name));
+    }
+    let listed_before = form.before().list("brokers");
+    let host = |broker_name: String| {
+        let is_added = form.is_changed("brokers") && !listed_before.contains(&broker_name);
+        let write_queues = (is_added || form.is_changed("queues")).then_some(queues);
+        let permission = (is_added || form.is_changed("permission")).then_some(permission.into());
+
+        (write_queues.is_some() || permission.is_some()).then(|| TopicHost {
+            broker_name,
+            write_queues,
+            permission,
+            ..Default::default()
+        })
     };
-    Ok(warn_of_expiry(&ctx.api, plan, preview).await)
-}
-
-/// A dry run that fails has none: the change itself then reports why.
-async fn order_warning(api: &Api, mut request: AlterSpecRequest) -> String {
-    request.dry_run = true;
-    api.call(request).await.map(|response| response.order_warning).unwrap_or_default()
-}
-
-async fn all_brokers(ctx: &RequestContext) -> Result<Vec<String>, Problem> {
-    let groups = ctx.api.call(ClusterStatusRequest {}).await?.groups;
-    Ok(groups.into_iter().map(|group| group.broker_name).collect())
+    Ok(names.into_iter().filter_map(host).collect())
 }
 
 async fn warn_of_expiry(api: &Api, plan: Plan, request: PreviewRetentionRequest) -> Plan {
@@ -178,35 +161,26 @@ async fn warn_of_expiry(api: &Api, plan: Plan, request: PreviewRetentionRequest)
 
 pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {
     let name = ctx.params.required::<Topic>("name")?.to_string();
-    let queues = ctx.api.call(DescribeTopicRequest { topic: name.clone() }).await?.queues;
     let title = text("Delete topic {0}", &[&name]);
     let back = link("/topic", &[("name", &name)]);
-    Ok(Plan::new(title, back, Step::Delete(Change::DeleteTopic(name)))
+
+    Ok(Plan::new(title, back, Step::plan(&ctx.api, Kind::DeleteTopic(name)).await?)
         .leading_to("/topics".to_owned())
-        .warning("Its messages and every consumer group's offsets in it are deleted. This cannot be undone. Retries and dead letters stay.")
-        .detail("Messages", format::number(retained(&queues))))
+        .warning("Its messages and every consumer group's offsets in it are deleted. This cannot be undone. Retries and dead letters stay."))
 }
 
 pub(super) async fn purge(ctx: &RequestContext) -> Result<Plan, Problem> {
-    let name = ctx.params.required::<Topic>("topic")?.to_string();
-    let request = PurgeMessagesRequest {
-        topic: name.clone(),
-        before_ms: match (ctx.params.time("time")?, ctx.params.has("everything")) {
-            (Some(time), false) => time,
-            (None, true) => wall_now().0,
-            _ => return Err(Problem::invalid(tr("give either a time, or choose all messages"))),
-        },
-        ..Default::default()
+    let topic = ctx.params.required::<Topic>("topic")?.to_string();
+    let before_ms = match (ctx.params.time("time")?, ctx.params.has("everything")) {
+        (Some(time), false) => time,
+        (None, true) => wall_now().0,
+        _ => return Err(Problem::invalid(tr("give either a time, or choose all messages"))),
     };
-    let mut count = request.clone();
-    count.dry_run = true;
-    let count = ctx.api.call(count).await?;
-    let at_least = if count.has_more { "≥ " } else { "" };
-    let before = format::time_with_zone(request.before_ms);
-    let title = text("Purge the messages of {0}", &[&name]);
-    Ok(Plan::new(title, link("/messages", &[("topic", &name)]), Step::Purge(request))
+    let title = text("Purge the messages of {0}", &[&topic]);
+    let back = link("/messages", &[("topic", &topic)]);
+
+    let purge = Kind::PurgeMessages(PurgeMessages { topic, before_ms });
+    Ok(Plan::new(title, back, Step::plan(&ctx.api, purge).await?)
         .warning("The messages are deleted for every consumer group. This cannot be undone. Delayed and half messages, retries and dead letters stay.")
-        .detail("Stored before", before)
-        .detail("Messages", format!("{at_least}{}", format::number(count.messages)))
-        .detail("Unread by the slowest consumer group", format::number(count.unread)))
+        .detail("Stored before", format::time_with_zone(before_ms)))
 }

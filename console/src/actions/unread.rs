@@ -1,13 +1,15 @@
 //! Gives up unread messages: `expire_unread` in the forms, and forgetting a topic.
 
-use proto::{ConsumerGroup, Topic, admin::ForgetTopicRequest};
+use proto::{
+    ConsumerGroup, Topic,
+    admin::{GroupTopic, operation::Kind},
+};
 
 use crate::{
-    api::Problem,
     http::{Params, RequestContext, link},
     locale::{text, tr},
     plan::{Plan, Step},
-    view::format,
+    problem::Problem,
 };
 
 /// The forms suggest no value, so one that has grown old does not set it back.
@@ -31,13 +33,11 @@ pub(super) async fn forget_topic(ctx: &RequestContext) -> Result<Plan, Problem> 
     let title = text("Make {0} forget {1}", &[&group, &topic]);
     let back = link("/group", &[("name", &group)]);
 
-    let request = ForgetTopicRequest { group, topic, dry_run: false };
-    let counted = ctx.api.call(ForgetTopicRequest { dry_run: true, ..request.clone() }).await?;
-    if counted.unread.is_empty() {
+    let step = Step::plan(&ctx.api, Kind::ForgetTopic(GroupTopic { group, topic })).await?;
+    if matches!(&step, Step::Operation(plan) if plan.is_absent()) {
         return Err(Problem::invalid(tr("the consumer group does not read this topic")));
     }
 
-    Ok(Plan::new(title, back, Step::ForgetTopic(request))
-        .warning("Its offsets in the topic are deleted, so its unread messages can expire. This cannot be undone.")
-        .detail("Unread messages", format::number(counted.unread.values().sum())))
+    Ok(Plan::new(title, back, step)
+        .warning("Its offsets in the topic are deleted, so its unread messages can expire. This cannot be undone."))
 }

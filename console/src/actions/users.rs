@@ -9,21 +9,25 @@ use proto::{
 };
 
 use crate::{
-    api::Problem,
-    http::{Params, RequestContext, link},
+    http::{RequestContext, link},
     locale::{text, tr},
     plan::{Plan, Step},
+    problem::Problem,
 };
 
-/// A change of the user that the form names. The arguments of `title` are that name and the
-/// form's resource.
-fn plan(form: &Params, title: &'static str, change: Change) -> Result<Plan, Problem> {
+/// A change of the user that the form names, which a dry run has accepted. The arguments of `title`
+/// are that name and the form's resource.
+async fn plan(ctx: &RequestContext, title: &'static str, change: Change) -> Result<Plan, Problem> {
+    let form = &ctx.params;
     let name: String = form.required("name")?;
-    acl::check_user_name(&name).map_err(Problem::invalid)?;
     let title = text(title, &[&name, &form.text("resource")]);
     let back = link("/users", &[("cluster", form.text("cluster"))]);
-    let step = Step::ChangeUser(ChangeUserRequest { name, change: Some(change) });
-    let mut plan = Plan::new(title, back, step).detail("Cluster", form.text("cluster"));
+
+    let request = ChangeUserRequest { name, change: Some(change), dry_run: false };
+    ctx.api.call(ChangeUserRequest { dry_run: true, ..request.clone() }).await?;
+
+    let mut plan =
+        Plan::new(title, back, Step::ChangeUser(request)).detail("Cluster", form.text("cluster"));
     plan.cluster = form.optional("cluster")?;
     Ok(plan)
 }
@@ -39,49 +43,65 @@ pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
     Ok(())
 }
 
-pub(super) fn put(form: &Params) -> Result<Plan, Problem> {
-    let super_user = form.has("super_user");
-    let disabled = form.has("disabled");
+pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let form = &ctx.params;
+    let super_user = form.changed_flag("super_user");
+    let disabled = form.changed_flag("disabled");
     let key = form.raw("password");
     let secret = (!key.is_empty()).then(|| Secret { key: key.to_owned() });
+
     let plan = if form.has("edit") {
-        let update = UserUpdate { secret, super_user: Some(super_user), disabled: Some(disabled) };
-        plan(form, "Change user {0}", Change::Update(update))?
+        plan(ctx, "Change user {0}", Change::Update(UserUpdate { secret, super_user, disabled }))
+            .await?
     } else if secret.is_some() {
-        let account = Account { secret, super_user, disabled, policies: Vec::new() };
-        plan(form, "Create user {0}", Change::Create(account))?
+        let account = Account {
+            secret,
+            super_user: form.has("super_user"),
+            disabled: form.has("disabled"),
+            policies: Vec::new(),
+        };
+        plan(ctx, "Create user {0}", Change::Create(account)).await?
     } else {
         return Err(Problem::invalid(tr("password: a value is required")));
     };
+
+    let word = |flag: Option<bool>, on, off| {
+        flag.map_or(tr("unchanged"), |flag| if flag { on } else { off })
+    };
     Ok(plan
         .detail("Password", if key.is_empty() { tr("unchanged") } else { tr("new") })
-        .detail("Type", if super_user { tr("super user") } else { tr("normal") })
-        .detail("Status", if disabled { tr("disabled") } else { tr("enabled") }))
+        .detail("Type", word(super_user, tr("super user"), tr("normal")))
+        .detail("Status", word(disabled, tr("disabled"), tr("enabled"))))
 }
 
-pub(super) fn delete(form: &Params) -> Result<Plan, Problem> {
-    let plan = plan(form, "Delete user {0}", Change::Delete(true))?;
+pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let plan = plan(ctx, "Delete user {0}", Change::Delete(true)).await?;
     Ok(plan.warning("Its policies are deleted, and its clients are refused at once."))
 }
 
-pub(super) fn put_policy(form: &Params) -> Result<Plan, Problem> {
-    let policy = Policy {
-        resource: form.required("resource")?,
-        actions: form.list("actions"),
-        source_ips: form.list("sources"),
-        deny: form.has("deny"),
+pub(super) async fn put_policy(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let form = &ctx.params;
+    form.required::<String>("resource")?;
+    let policy = |resource| {
+        let actions = form.list("actions");
+        let source_ips = form.list("sources");
+        acl::normalized(&Policy { resource, actions, source_ips, deny: form.has("deny") })
     };
-    let policy = acl::normalized(&policy).map_err(Problem::invalid)?;
+    let policies = form.list("resource").into_iter().map(policy).collect::<Result<Vec<_>, _>>();
+    let policies = policies.map_err(Problem::invalid)?;
+
+    let line = |policy: &Policy| format!("{}: {}", policy.resource, policy.actions.join(", "));
+    let lines = Vec::from_iter(policies.iter().map(line)).join("\n");
     let title = "Set the policy on {1} of user {0}";
-    let change = Change::PutPolicies(Policies { policies: vec![policy.clone()] });
-    Ok(plan(form, title, change)?
-        .detail(if policy.deny { "Deny" } else { "Allow" }, policy.actions.join(", "))
-        .detail("Source addresses", policy.source_ips.join(", ")))
+    Ok(plan(ctx, title, Change::PutPolicies(Policies { policies }))
+        .await?
+        .detail(if form.has("deny") { "Deny" } else { "Allow" }, lines)
+        .detail("Source addresses", form.list("sources").join(", ")))
 }
 
-pub(super) fn delete_policy(form: &Params) -> Result<Plan, Problem> {
-    let resource: String = form.required("resource")?;
+pub(super) async fn delete_policy(ctx: &RequestContext) -> Result<Plan, Problem> {
+    let resource: String = ctx.params.required("resource")?;
     let title = "Delete the policy on {1} of user {0}";
     let change = Change::DeletePolicies(Resources { resources: vec![resource] });
-    Ok(plan(form, title, change)?.warning("The change applies to connected clients at once."))
+    Ok(plan(ctx, title, change).await?.warning("The change applies to connected clients at once."))
 }

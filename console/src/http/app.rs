@@ -9,7 +9,7 @@ use crate::{api::Services, plan::Pending};
 
 const SESSIONS: usize = 1024;
 const SESSION_LIFETIME: Duration = Duration::from_hours(8);
-/// Actions that wait for their confirmation.
+/// Actions that wait for their confirmation, or were lately confirmed.
 const PENDING_ACTIONS: usize = 128;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_mins(10);
 
@@ -24,7 +24,7 @@ pub(crate) struct App {
     pub(super) sessions: Tokens<Session>,
     pub(super) throttle: Throttle,
     pub(crate) read_only: bool,
-    pub(crate) pending: Tokens<Pending>,
+    pub(crate) pending: Tokens<Arc<Pending>>,
 }
 
 impl App {

@@ -12,9 +12,12 @@ use proto::{
 };
 
 use super::params::Params;
+use raftmq_admin::Call;
+
 use crate::{
-    api::{Api, Problem, Rpc, STATUS_TIMEOUT},
+    api::{Api, STATUS_TIMEOUT},
     locale::text,
+    problem::Problem,
 };
 
 /// The page is still rendered below the error, so that its form can be corrected.
@@ -34,7 +37,7 @@ pub(super) async fn check(api: &mut Api, path: &str, params: &Params) {
 }
 
 /// `None` for a partial response, which proves no absence.
-async fn complete<R: Rpc>(api: &Api, request: R) -> Option<R::Response> {
+async fn complete<R: Call>(api: &Api, request: R) -> Option<R::Response> {
     let (response, problem) = api.partial(request, STATUS_TIMEOUT).await;
     problem.is_none().then_some(response)
 }

@@ -8,8 +8,8 @@ use minijinja::Value;
 use proto::units::{parse_duration, parse_size};
 
 use crate::{
-    api::Problem,
     locale::{text, tr, zone_named},
+    problem::Problem,
 };
 
 /// Bytes of a submitted form.
@@ -50,6 +50,31 @@ impl Params {
         self.set(name, if checked { "on" } else { "" });
     }
 
+    /// Keeps the values that a form begins with in its field `was`.
+    pub(crate) fn remember(&mut self) {
+        let fields =
+            self.0.iter().filter(|(name, _)| !["was", "password"].contains(&name.as_str()));
+        let encoded = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
+        self.set("was", encoded);
+    }
+
+    /// Whether an edit is to carry this field. It leaves out those that the user has not touched, which
+    /// someone else may have changed since the form was opened.
+    pub(crate) fn is_changed(&self, name: &str) -> bool {
+        !self.has("edit") || !self.has("was") || self.before().text(name) != self.text(name)
+    }
+
+    /// The values that an edit form began with.
+    pub(crate) fn before(&self) -> Self {
+        let was = if self.has("edit") { self.raw("was") } else { "" };
+        Self(form_urlencoded::parse(was.as_bytes()).into_owned().collect())
+    }
+
+    /// The value of a checkbox, unless an edit leaves it as it is.
+    pub(crate) fn changed_flag(&self, name: &str) -> Option<bool> {
+        self.is_changed(name).then(|| self.has(name))
+    }
+
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
@@ -70,7 +95,7 @@ impl Params {
 
     /// The items of a field, separated by commas or white space.
     pub(crate) fn list(&self, name: &str) -> Vec<String> {
-        let items = self.text(name).split(|c: char| c == ',' || c.is_whitespace());
+        let items = self.text(name).split(|c: char| [',', '，'].contains(&c) || c.is_whitespace());
         items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
     }
 

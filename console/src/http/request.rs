@@ -11,10 +11,7 @@ use minijinja::{Value, context};
 use proto::{acl::Actions, users::Permission};
 
 use super::{App, Params, Peer, link, login, names};
-use crate::{
-    api::{Api, Problem},
-    view,
-};
+use crate::{api::Api, problem::Problem, view};
 
 /// Rows on one page of a table.
 pub(crate) const PAGE_ROWS: u16 = 50;

@@ -39,7 +39,7 @@ impl<T> Tokens<T> {
         self.unexpired().get(token).map(|(_, value)| value.clone())
     }
 
-    pub(crate) fn remove(&self, token: &str) -> Option<T> {
+    pub(super) fn remove(&self, token: &str) -> Option<T> {
         self.unexpired().remove(token).map(|(_, value)| value)
     }
 

@@ -10,6 +10,7 @@ use std::{collections::HashMap, fmt::Display, sync::LazyLock};
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use minijinja::{HtmlEscape, Value};
+use raftmq_admin::wording::{self, fill};
 
 static CHINESE: LazyLock<HashMap<String, String>> = LazyLock::new(|| {
     serde_json::from_str(include_str!("../../locales/zh-CN.json")).expect("a test parses it")
@@ -89,28 +90,25 @@ pub(crate) const fn msgid(text: &'static str) -> &'static str {
 
 /// A text with its arguments. It is displayed in the request's language.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Text {
-    pattern: &'static str,
-    arguments: Vec<String>,
-}
+pub(crate) struct Text(pub(crate) wording::Text);
 
 pub(crate) fn text(pattern: &'static str, arguments: &[&dyn Display]) -> Text {
-    Text { pattern, arguments: arguments.iter().map(ToString::to_string).collect() }
+    Text(wording::text(pattern, arguments))
 }
 
 impl Text {
     pub(crate) fn english(&self) -> String {
-        fill(self.pattern, &self.arguments)
+        self.0.to_string()
     }
 
     pub(crate) fn to_html(&self) -> Value {
-        html(self.pattern, &self.arguments.iter().map(Value::from).collect::<Vec<_>>())
+        html(self.0.pattern, &self.0.arguments.iter().map(Value::from).collect::<Vec<_>>())
     }
 }
 
 impl Display for Text {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&fill(tr(self.pattern), &self.arguments))
+        f.write_str(&fill(tr(self.0.pattern), &self.0.arguments))
     }
 }
 
@@ -132,17 +130,4 @@ pub(crate) fn html(pattern: &str, arguments: &[Value]) -> Value {
         }
     });
     Value::from_safe_string(fill(&pattern, &escaped.collect::<Vec<_>>()))
-}
-
-/// In one pass, so that braces in an argument stay as they are.
-fn fill(pattern: &str, arguments: &[String]) -> String {
-    let mut parts = pattern.split('{');
-    let mut out = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let filled = part.split_once('}').and_then(|(number, rest)| {
-            Some([arguments.get(number.parse::<usize>().ok()?)?.as_str(), rest])
-        });
-        out.extend(filled.unwrap_or(["{", part]));
-    }
-    out
 }

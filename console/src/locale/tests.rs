@@ -56,7 +56,7 @@ fn texts(code: &str) -> Vec<String> {
 fn every_text_is_translated_and_every_translation_is_used() {
     let mut used: BTreeSet<_> =
         folder("templates").iter().flat_map(|template| texts(&parse(template).1)).collect();
-    for source in folder("src") {
+    for source in [folder("src"), folder("../admin/src/wording")].concat() {
         let lines = source.lines().take_while(|line| *line != "#[cfg(test)]");
         let code: String = lines.filter(|line| !line.trim().starts_with("//")).collect();
         used.extend(texts(&code.replace("'\"'", "")));

@@ -14,8 +14,8 @@ use super::{
     stats::{GroupTotals, LATE_MS},
 };
 use crate::{
-    api::Problem,
     locale::{Text, text, tr},
+    problem::Problem,
     view::format,
 };
 
@@ -97,6 +97,8 @@ pub(super) fn broker_groups(groups: &[Group]) -> Check {
         let name = group.name();
         if group.has_unreached_leader() {
             check.report(Level::Critical, "**The leader of {0} is not reached at its advertised address.** Requests cannot be forwarded to it.", &[&name]);
+        } else if group.is_silent {
+            check.report(Level::Critical, "**The leader of {0} does not respond.** The details need the permission Get on the cluster.", &[&name]);
         } else if group.leader().is_none() {
             check.report(
                 Level::Critical,

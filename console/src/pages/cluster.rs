@@ -7,11 +7,7 @@ use proto::admin::{
     ReplicaComparison,
 };
 
-use crate::{
-    api::{Api, Problem},
-    locale::msgid,
-    view::format,
-};
+use crate::{api::Api, locale::msgid, problem::Problem, view::format};
 
 /// The threshold of the `BackupStale` alert.
 const STALE_BACKUP_SECONDS: u64 = 120;
@@ -21,6 +17,8 @@ pub(super) struct Group {
     /// Empty without a leader.
     raft: RaftStatusResponse,
     pub(super) replicas: Vec<Replica>,
+    /// Its leader has not responded to a user who may not ask the replicas.
+    pub(super) is_silent: bool,
 }
 
 pub(super) struct Replica {
@@ -63,7 +61,7 @@ impl Group {
             Replica { node: node.clone(), stats, reported_down, is_unreached: false }
         }));
         let (raft, replicas) = join!(raft, replicas);
-        let mut group = Self { status, raft, replicas };
+        let mut group = Self { status, raft, replicas, is_silent: false };
         // Standbys have a check of their own.
         let standbys: Vec<u64> =
             group.leader().into_iter().flat_map(|leader| leader.ids("standbyNodes")).collect();
@@ -137,7 +135,7 @@ impl Group {
     pub(super) fn leader(&self) -> Option<&Replica> {
         let named =
             self.replicas.iter().find(|replica| replica.node.node_id == self.status.leader_id);
-        named.filter(|leader| leader.is_up() && self.has_quorum())
+        named.filter(|leader| leader.is_up() && self.has_quorum() && !self.is_silent)
     }
 
     pub(super) fn to_value(&self, compared: &[ReplicaComparison]) -> Value {
@@ -145,7 +143,7 @@ impl Group {
         let health = match leader {
             Some(_) if self.is_complete() => msgid("healthy"),
             Some(_) => msgid("degraded"),
-            None if self.has_unreached_leader() => msgid("not reached"),
+            None if self.has_unreached_leader() || self.is_silent => msgid("not reached"),
             None if self.has_quorum() => msgid("no leader"),
             None => msgid("no quorum"),
         };

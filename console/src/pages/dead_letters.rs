@@ -17,9 +17,9 @@ use super::{
     stats::{self, DEAD_LETTER_PREFIX, GroupTotals},
 };
 use crate::{
-    api::Problem,
     http::{Params, RequestContext},
     locale::{text, tr},
+    problem::Problem,
     view::{body, format},
 };
 
@@ -86,7 +86,7 @@ async fn json_lines(ctx: &RequestContext) -> Result<String, Problem> {
     if ctx.params.has("all") {
         let mut request = search::filters(&ctx.params, &topic)?;
         loop {
-            let page = search::read_page(ctx, request.clone()).await?;
+            let page = ctx.api.call(search::scan(&ctx.params, request.clone())).await?;
             page.messages.into_iter().try_for_each(&mut add)?;
             request.before = page.next;
             if request.before.is_none() {

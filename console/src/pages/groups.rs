@@ -1,6 +1,6 @@
 //! The list of consumer groups, and one group.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 
 use axum::response::Response;
 use futures::join;
@@ -10,8 +10,8 @@ use proto::{
     acl::Actions,
     admin::{
         BrowseMessagesRequest, Connection, GroupConfig, GroupProgressRequest, GroupSpec,
-        GroupStats, LimitedKind, ListConnectionsRequest, ListGroupsRequest, ListInFlightRequest,
-        ListSpecsRequest, QueueProgress, TrafficSample,
+        GroupStats, InFlight, LimitedKind, ListConnectionsRequest, ListGroupsRequest,
+        ListInFlightRequest, ListSpecsRequest, QueueProgress, TrafficSample,
     },
     clock::wall_now,
     users::Permission,
@@ -23,10 +23,9 @@ use super::{
     holds, leftovers, message, obstacles,
     quotas::Quotas,
     stats::{self, DEAD_LETTER_PREFIX, GroupTotals},
-    stuck::{self, lag},
 };
 use crate::{
-    api::Api,
+    api::{Api, READ_TIMEOUT},
     http::RequestContext,
     view::chart::{DELIVERED, LAG, PRODUCED, chart},
 };
@@ -95,11 +94,10 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         api.read(ListGroupsRequest {}),
         api.read(GroupProgressRequest { group: name.clone(), topic: String::new() }),
         // Rejected for a consumer group that no broker has stored.
-        api.call(ListInFlightRequest {
-            group: name.clone(),
-            max: IN_FLIGHT_READ,
-            ..Default::default()
-        }),
+        api.partial(
+            ListInFlightRequest { group: name.clone(), max: IN_FLIGHT_READ, ..Default::default() },
+            READ_TIMEOUT
+        ),
         api.read(ListConnectionsRequest {}),
         Handovers::of_group(api, &name),
         Quotas::read(api),
@@ -114,7 +112,8 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         let clients = ctx.table("clients", connected.connections, client_row);
         return ctx.render("group.html", context! { name, clients, quota, obstacles, holds });
     };
-    let mut in_flight = ctx.or_report(in_flight);
+    let (mut in_flight, problem) = in_flight;
+    problem.into_iter().for_each(|problem| api.report(problem));
     in_flight.messages.retain(|message| !message.waits);
     in_flight.messages.sort_by_key(|message| message.since_ms);
     let queues = progress.queues;
@@ -127,7 +126,6 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
     let has_dead_letters = totals.as_ref().is_some_and(|totals| totals.dead_letters > 0);
     let dead_letters = if has_dead_letters { latest_dead_letters(api, &name).await } else { None };
     let members = connected.connections;
-    let findings = stuck::findings(api, &queues, &in_flight.messages).await;
     let queues = ctx.table("queues", queues, |queue: &QueueProgress| {
         let handover = handover_marks(&handovers, &name, queue);
         context! { handover, ..queue_row(queue, &measured.groups, &members) }
@@ -138,7 +136,6 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         totals => totals.map_or(context! {}, |totals| totals.to_value()),
         attempts => attempt_limits(&measured.groups, &members),
         dead_letters,
-        findings,
         obstacles,
         handovers => handovers.to_value(),
         quota,
@@ -146,11 +143,10 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         ignores_order => spec.ignore_order(),
         expired_unread => holds::expired_unread(&measured.groups),
         holds,
-        rollouts => rollouts(&measured.groups),
         conflicts => clients::conflicts(&connected.conflicts, &name).collect::<Value>(),
         traffic => chart(HALF_WIDTH, &measured.history, &[PRODUCED, DELIVERED]),
         backlog => chart(HALF_WIDTH, &lags, &[LAG]),
-        in_flight => ctx.table("in_flight", in_flight.messages, stuck::delivery),
+        in_flight => ctx.table("in_flight", in_flight.messages, delivery_row),
         in_flight_read => in_flight.truncated.then_some(IN_FLIGHT_READ),
         queues,
         clients => ctx.table("clients", members, client_row),
@@ -163,17 +159,6 @@ async fn spec(api: &Api, group: &str) -> GroupSpec {
     let request = ListSpecsRequest { group: group.to_owned(), ..Default::default() };
     let (listed, _) = api.read_optional(&Permission::group(group, Actions::GET), request).await;
     listed.groups.into_iter().find(|spec| spec.group == group).unwrap_or_default()
-}
-
-/// The messages that wait for the end of a rollout, by topic.
-fn rollouts(parts: &[GroupStats]) -> Value {
-    let mut by_topic = BTreeMap::<&str, u64>::new();
-    for rollout in parts.iter().flat_map(|part| &part.rollouts) {
-        *by_topic.entry(&rollout.topic).or_default() += rollout.waiting;
-    }
-
-    by_topic.retain(|_, waiting| *waiting > 0);
-    by_topic.into_iter().map(|(topic, waiting)| context! { topic, waiting }).collect()
 }
 
 /// Which limits apply: the consumer group's setting, that of its classic push consumers, or both.
@@ -220,6 +205,20 @@ fn handover_marks(handovers: &Handovers, group: &str, progress: &QueueProgress) 
     context! { is_held => handovers.holds(&queue), awaited => handovers.awaited_in(&queue) }
 }
 
+fn delivery_row(message: &InFlight) -> Value {
+    context! {
+        topic => &message.topic,
+        broker => &message.broker_name,
+        queue => message.queue_id,
+        offset => message.offset,
+        client => &message.client_id,
+        attempt => message.attempt,
+        since => message.since_ms,
+        due => message.due_ms,
+        auto_renew => message.auto_renew,
+    }
+}
+
 fn queue_row(queue: &QueueProgress, parts: &[GroupStats], members: &[Connection]) -> Value {
     let of_broker = parts.iter().filter(|part| part.broker_name == queue.broker_name);
     let mut holders = of_broker.flat_map(|part| &part.holders);
@@ -239,7 +238,7 @@ fn queue_row(queue: &QueueProgress, parts: &[GroupStats], members: &[Connection]
         queue => queue.queue_id,
         offset => queue.committed_offset,
         max => queue.max_offset,
-        lag => lag(queue),
+        lag => queue.ready + queue.lasting,
         in_flight => queue.lasting,
         last_consumed => queue.last_consumed_ms,
     }

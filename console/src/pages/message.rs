@@ -14,12 +14,7 @@ use proto::{
 };
 
 use super::{stats::DEAD_LETTER_PREFIX, timeline::Timeline, topic_settings, tracks};
-use crate::{
-    api::{Api, Problem},
-    http::RequestContext,
-    locale::text,
-    view::body,
-};
+use crate::{api::Api, http::RequestContext, locale::text, problem::Problem, view::body};
 
 /// Bytes of a body in a table.
 pub(super) const PREVIEW_BYTES: usize = 200;

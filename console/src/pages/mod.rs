@@ -19,7 +19,6 @@ mod quotas;
 pub(crate) mod search;
 mod standby;
 pub(crate) mod stats;
-mod stuck;
 mod timeline;
 pub(crate) mod timers;
 mod topic_settings;

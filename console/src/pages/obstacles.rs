@@ -1,33 +1,26 @@
-//! The obstacles that only a leader can see: refused requests, locks and unreadable objects.
+//! The findings of the leaders on a consumer group.
 
 use minijinja::{Value, context};
-use proto::admin::{GroupStats, Obstacle};
+use proto::admin::{GroupStats, obstacle::Kind};
+use raftmq_admin::wording::{self, Finding};
 
-/// The first obstacle of each kind and topic, with the number of the others.
+use crate::locale::Text;
+
+/// The first finding of each kind and topic, with the number of the others.
 pub(super) fn summarize(parts: &[GroupStats]) -> Value {
-    let mut found: Vec<(&str, &Obstacle)> = Vec::new();
-    for part in parts {
-        let obstacles = part.diagnosis.iter().flat_map(|diagnosis| &diagnosis.obstacles);
-        found.extend(obstacles.map(|obstacle| (part.broker_name.as_str(), obstacle)));
-    }
-    found.sort_by_key(|(broker, obstacle)| (obstacle.kind, &obstacle.topic, *broker));
-
-    let alike =
-        found.chunk_by(|(_, one), (_, other)| one.kind == other.kind && one.topic == other.topic);
-    alike.map(row).collect()
+    wording::findings(parts).chunk_by(Finding::is_like).map(row).collect()
 }
 
-fn row(alike: &[(&str, &Obstacle)]) -> Value {
-    let (broker, obstacle) = alike[0];
+fn row(alike: &[Finding]) -> Value {
+    let Finding { broker_name, obstacle, reason, remedy } = alike[0].clone();
     context! {
-        kind => obstacle.kind().as_str_name(),
-        broker,
-        topic => &obstacle.topic,
+        is_severe => obstacle.kind() == Kind::Disabled,
+        broker => broker_name,
+        topic => obstacle.topic,
         queue => obstacle.queue_id,
         offset => obstacle.offset,
-        client => &obstacle.client,
-        duration => obstacle.duration_ms,
-        detail => &obstacle.detail,
+        reason => Text(reason).to_string(),
+        remedy => Text(remedy).to_string(),
         more => alike.len() - 1,
     }
 }

@@ -46,6 +46,12 @@ pub(crate) async fn show(ctx: RequestContext) -> Response {
     let compared = compared.unwrap_or_default().groups;
     for group in &mut groups {
         group.note_unreached(&compared);
+        group.is_silent = !api.may_read_cluster()
+            && group.leader().is_some()
+            && failure
+                .iter()
+                .flat_map(|failure| &failure.unreached)
+                .any(|name| name == group.name());
     }
     let mut consumers: Vec<_> = stats::by_group(&listed.groups).into_values().collect();
     let mut checks = vec![checks::broker_groups(&groups)];

@@ -5,18 +5,21 @@ use futures::join;
 use minijinja::{Value, context};
 use proto::{
     TagFilter,
+    acl::Actions,
     admin::{
-        BrowseMessagesRequest, BrowseMessagesResponse, MessageCursor, QueryMessagesRequest,
-        ScanMessagesRequest, query_messages_request::By,
+        BrowseMessagesRequest, MessageCursor, QueryMessagesRequest, ScanMessagesRequest,
+        query_messages_request::By,
     },
+    users::Permission,
 };
+use raftmq_admin::{PendingSearch, find_pending, wording};
 
 use super::{message, stats::DEAD_LETTER_PREFIX, timeline::Timeline, topic_settings};
 use crate::{
-    api::Problem,
     http::{PAGE_ROWS, Params, RequestContext},
-    locale::tr,
-    view::body,
+    locale::{Text, tr},
+    problem::Problem,
+    view::{body, format},
 };
 
 /// Messages that a lookup by id or key finds.
@@ -55,7 +58,7 @@ async fn search(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
     }
 }
 
-pub(super) fn filters(params: &Params, topic: &str) -> Result<BrowseMessagesRequest, Problem> {
+pub(crate) fn filters(params: &Params, topic: &str) -> Result<BrowseMessagesRequest, Problem> {
     let mut request = BrowseMessagesRequest::default();
     params.optional::<TagFilter>("tag")?;
     [request.broker_name, request.tags, request.message_id, request.key] =
@@ -69,22 +72,10 @@ pub(super) fn filters(params: &Params, topic: &str) -> Result<BrowseMessagesRequ
     Ok(request)
 }
 
-/// One page of the messages that pass `request` and the form's SQL filter.
-pub(super) async fn read_page(
-    ctx: &RequestContext,
-    request: BrowseMessagesRequest,
-) -> Result<BrowseMessagesResponse, Problem> {
-    if !ctx.params.has("sql") {
-        return ctx.api.call(request).await;
-    }
-    let mut scan = ScanMessagesRequest { query: Some(request), ..Default::default() };
-    ctx.params.text("sql").clone_into(&mut scan.sql);
-    let scanned = ctx.api.call(scan).await?;
-    Ok(BrowseMessagesResponse {
-        messages: scanned.messages,
-        next: scanned.next,
-        ..Default::default()
-    })
+/// The scan for the messages that pass `request` and the form's SQL filter.
+pub(super) fn scan(params: &Params, request: BrowseMessagesRequest) -> ScanMessagesRequest {
+    let sql = params.text("sql").to_owned();
+    ScanMessagesRequest { query: Some(request), sql, ..Default::default() }
 }
 
 async fn browse(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
@@ -94,7 +85,7 @@ async fn browse(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
         let invalid = || Problem::invalid(tr("before: this is not a position in a topic"));
         request.before = Some(parse_cursor(ctx.params.text("before")).ok_or_else(invalid)?);
     }
-    let page = read_page(ctx, request).await?;
+    let page = ctx.api.read(scan(&ctx.params, request)).await;
     let rows = page.messages.iter().map(|browsed| message::browsed_row(topic, browsed));
     let next = page.next.map(|next| {
         let cursor =
@@ -132,13 +123,17 @@ async fn look_up(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
     let request = QueryMessagesRequest {
         topic: wanted.topic,
         broker_name: wanted.broker_name,
-        by: Some(by),
+        by: Some(by.clone()),
         from_ms: wanted.from_ms,
         until_ms: wanted.until_ms,
         max: FOUND,
         ..Default::default()
     };
-    let mut found = ctx.api.call(request).await?;
+    let mut found = ctx.api.read(request).await;
+    let mut pending = PendingSearch::default();
+    if found.messages.is_empty() && ctx.api.may(&Permission::topic(topic, Actions::GET)) {
+        pending = Box::pin(find_pending(&ctx.api, topic, &by)).await;
+    }
 
     // A message that is not stored has no page, but may have a trace.
     let timeline = if found.messages.is_empty() {
@@ -158,5 +153,8 @@ async fn look_up(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
     });
     let total = found.messages.len();
     let messages = ctx.table("page", found.messages, |stored| message::row(topic, stored));
-    Ok(context! { messages, total, timeline, truncated => found.truncated })
+    let in_words = |found| Text(wording::pending(found, format::time_with_zone)).to_string();
+    let truncated = found.truncated || (pending.is_incomplete && pending.matches.is_empty());
+    let pending = pending.matches.iter().take(PAGE_ROWS.into()).map(in_words).collect::<Value>();
+    Ok(context! { messages, total, timeline, pending, truncated })
 }

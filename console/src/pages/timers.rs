@@ -7,10 +7,7 @@ use proto::admin::{
 };
 
 use super::pending;
-use crate::{
-    api::{Problem, for_rows},
-    http::RequestContext,
-};
+use crate::{api::for_rows, http::RequestContext, problem::Problem};
 
 /// Timers of each broker group on one page.
 const TIMERS: u32 = 50;
@@ -53,7 +50,7 @@ async fn read(ctx: &RequestContext) -> Result<Vec<TimerStretch>, Problem> {
         max: TIMERS,
         ..Default::default()
     };
-    Ok(ctx.api.call(request).await?.stretches)
+    Ok(ctx.api.read(request).await.stretches)
 }
 
 fn row(timer: &Timer, message: Option<&PendingMessage>) -> Value {

@@ -7,7 +7,7 @@ use proto::{
     Topic,
     admin::{
         DescribeTopicRequest, LimitedKind, ListConnectionsRequest, ListStatsRequest,
-        ListTopicsRequest, QueueInfo, TopicInfo,
+        ListTopicsRequest, TopicInfo,
     },
     queues::can_write,
     v2::Permission,
@@ -27,11 +27,6 @@ use crate::{
 
 fn name(topic: &TopicInfo) -> &str {
     topic.config.as_ref().map_or("", |config| &config.topic)
-}
-
-/// The number of messages that the queues hold.
-pub(crate) fn retained(queues: &[QueueInfo]) -> u64 {
-    queues.iter().map(|queue| queue.max_offset.saturating_sub(queue.min_offset)).sum()
 }
 
 fn row(topic: &TopicInfo, totals: Option<&Value>) -> Value {

@@ -67,7 +67,7 @@ fn row(track: &MessageTrack, passage: Option<Passage>) -> Value {
         (State::InFlight, _) => msgid("in flight"),
         (State::NotConsumed, _) => msgid("not consumed"),
         (State::Unspecified, _) => msgid("unknown"),
-        (_, Some(Passage::Skipped)) => msgid("skipped"),
+        (_, Some(Passage::Skipped)) | (State::Skipped, None) => msgid("skipped"),
         (_, Some(Passage::Filtered)) | (State::Filtered, None) => msgid("filtered"),
         (_, Some(Passage::Delivered)) | (State::Consumed, None) => msgid("consumed"),
     };

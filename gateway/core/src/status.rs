@@ -64,10 +64,10 @@ pub enum Refusal {
     #[error("{rpc} is not implemented")]
     NotImplemented { rpc: &'static str },
     /// Not applied; retryable.
-    #[error("broker group {group} has no leader after {} ms; nothing was done", waited.as_millis())]
+    #[error("broker group {group} has no leader after {} ms", waited.as_millis())]
     NoLeader { group: BrokerName, waited: Duration },
     /// Not applied; retryable.
-    #[error("no broker group is known after {} ms; nothing was done", waited.as_millis())]
+    #[error("no broker group is known after {} ms", waited.as_millis())]
     NoGroup { waited: Duration },
     /// Outcome unknown.
     #[error(
@@ -83,6 +83,8 @@ pub enum Refusal {
     /// The leader refuses the caller.
     #[error("broker group {group}: {message}")]
     Unauthenticated { group: BrokerName, message: String },
+    #[error("the leader of broker group {group} runs an earlier release; finish the upgrade")]
+    EarlierRelease { group: BrokerName },
     /// Outcome unknown, as far as the gateway can tell.
     #[error("broker group {group} answered: {message}")]
     Upstream { group: BrokerName, message: String },
@@ -109,7 +111,9 @@ impl Refusal {
             Self::PollEnded => Code::MessageNotFound,
             Self::NotImplemented { .. } => Code::NotImplemented,
             Self::NoLeader { .. } | Self::NoGroup { .. } => Code::HaNotAvailable,
-            Self::Lost { .. } | Self::Upstream { .. } => Code::InternalServerError,
+            Self::Lost { .. } | Self::Upstream { .. } | Self::EarlierRelease { .. } => {
+                Code::InternalServerError
+            }
             Self::Timeout { .. } => Code::ProxyTimeout,
         }
     }
@@ -138,6 +142,7 @@ impl Refusal {
             | Self::NoReadableQueue
             | Self::NoSuchQueue
             | Self::Unauthenticated { .. }
+            | Self::EarlierRelease { .. }
             | Self::NotImplemented { .. } => Fate::Rejected,
             Self::TooManyClients { .. }
             | Self::PollEnded
@@ -149,9 +154,22 @@ impl Refusal {
 
     /// The error for an admin response.
     pub(crate) fn to_admin(&self) -> admin::Error {
-        let is_missing = matches!(self, Self::TopicNotFound(_));
-        let cause = if is_missing { Cause::TopicNotFound } else { Cause::Unspecified };
-        admin::Error { fate: self.outcome().into(), message: self.to_string(), cause: cause.into() }
+        admin::Error::new(self.outcome(), self.cause(), self.to_string())
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the others are not about admin calls")]
+    fn cause(&self) -> Cause {
+        match self {
+            Self::TopicNotFound(_) => Cause::TopicNotFound,
+            Self::NoSuchQueue => Cause::OutOfRange,
+            Self::InvalidName(_) => Cause::InvalidName,
+            Self::Filter(_) => Cause::InvalidFilter,
+            Self::NoLeader { .. } | Self::NoGroup { .. } => Cause::NoLeader,
+            Self::Lost { .. } | Self::Timeout { .. } => Cause::NoResponse,
+            Self::Denied(_) | Self::Unauthenticated { .. } => Cause::PermissionDenied,
+            Self::EarlierRelease { .. } => Cause::UpgradeUnfinished,
+            _ => Cause::Unspecified,
+        }
     }
 
     /// The status for a Telemetry stream, which has no payload for it.

@@ -45,7 +45,7 @@ pub(super) async fn revoke(rpc: &Rpc, user: &str, by: Revocation) -> Result<Resp
 }
 
 async fn change(rpc: &Rpc, user: &str, change: Change) -> Result<(), Failure> {
-    let request = ChangeUserRequest { name: user.to_owned(), change: Some(change) };
+    let request = ChangeUserRequest { name: user.to_owned(), change: Some(change), dry_run: false };
     check_error(timed(UsersClient::new(rpc.signed_channel()).change_user(request)).await?.error)
 }
 

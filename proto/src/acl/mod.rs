@@ -66,8 +66,15 @@ pub fn allows(rules: &[Rule], permission: &Permission, cluster: &str, source: Ip
 /// The policy as it is stored and listed, in RocketMQ's spelling.
 ///
 /// # Errors
-/// As for [`Rule::parse`].
+/// As for [`Rule::parse`], or the resource is a list, which would match no name.
 pub fn normalized(policy: &Policy) -> Result<Policy, InvalidAcl> {
+    if policy.resource.contains([',', ';', '，', '；']) {
+        let resource = &policy.resource;
+        return Err(InvalidAcl(format!(
+            "invalid resource {resource:?}: a policy has one resource, and no name has a comma or a semicolon"
+        )));
+    }
+
     let rule = Rule::parse(policy)?;
     Ok(Policy {
         resource: rule.resource.to_string(),

@@ -10,14 +10,15 @@ use tests::binaries::repository;
 
 /// The workspace crates that each crate may use, by their folders. `jepsen` is a black-box test:
 /// only its simulation links the servers.
-const DEPENDENCIES: [(&str, &[&str]); 17] = [
+const DEPENDENCIES: [(&str, &[&str]); 18] = [
     ("proto", &[]),
     ("commitlog", &[]),
     ("raft", &["commitlog", "proto"]),
     ("backup", &["commitlog", "proto"]),
     ("gateway/core", &["proto"]),
     ("gateway/remoting", &["gateway/core", "proto"]),
-    ("console", &["gateway/core", "proto"]),
+    ("admin", &["proto"]),
+    ("console", &["admin", "gateway/core", "proto"]),
     ("broker/state", &["raft", "commitlog", "proto"]),
     (
         "broker/service",
@@ -52,7 +53,7 @@ const DEPENDENCIES: [(&str, &[&str]); 17] = [
     ),
     ("namesrv", &["console", "gateway/core", "gateway/remoting", "proto"]),
     ("client", &["proto"]),
-    ("cli", &["backup", "client", "proto"]),
+    ("cli", &["admin", "backup", "client", "proto"]),
     ("jepsen", &["proto"]),
     (
         "jepsen/sim",

@@ -7,10 +7,12 @@ use std::time::Duration;
 use jepsen::Outcome;
 use proto::admin::change_request::Change;
 use proto::admin::error::Fate as Ended;
+use proto::admin::operation::Kind;
 use proto::admin::query_messages_request::By;
 use proto::{admin, hop, v2};
 use tests::cluster::{DRAIN, ELECTION};
 use tests::node::Node;
+use tests::operation;
 use tests::rpc::Rpc;
 use tests::{Cluster, eventually};
 
@@ -275,13 +277,16 @@ async fn requests_that_need_a_missing_broker_group_name_it() {
     let by = Some(By::Key("key".into()));
     let request = admin::QueryMessagesRequest { topic: TOPIC.into(), by, ..Default::default() };
     fails(client.query_messages(request).await.expect("a response").into_inner().error, "messages");
-    let request = admin::ResetOffsetsRequest {
+    let request = admin::ResetOffsets {
         group: "audit".into(),
         topic: TOPIC.into(),
-        to: Some(admin::reset_offsets_request::To::Begin(true)),
+        to: Some(admin::reset_offsets::To::Begin(true)),
         ..Default::default()
     };
-    fails(client.reset_offsets(request).await.expect("a response").into_inner().error, "reset");
+    let reset = client
+        .apply_operation(admin::ApplyOperationRequest::from(Kind::ResetOffsets(request)))
+        .await;
+    fails(reset.expect("a response").into_inner().error, "reset");
     fails(put_topic(&cluster, &[], 4).await, "a wider topic");
     let request = admin::DescribeTopicRequest { topic: TOPIC.into() };
     let queues = client.describe_topic(request).await.expect("a response").into_inner().queues;
@@ -385,11 +390,8 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
         if letters.len() == ids.len() { Ok(()) } else { Err(format!("{}", letters.len())) }
     })
     .await;
-    let request = admin::RedriveDeadLettersRequest { group: "worker".into(), ..Default::default() };
-    let response = rpc.admin().redrive_dead_letters(request.clone()).await.expect("a response");
-    assert_eq!((response.get_ref().error.clone(), response.get_ref().count), (None, 30));
-    let again = rpc.admin().redrive_dead_letters(request).await.expect("a response");
-    assert_eq!(again.into_inner().count, 0, "each is redriven once");
+    assert_eq!(operation::redrive(&rpc, "worker").await, 30);
+    assert_eq!(operation::redrive(&rpc, "worker").await, 0, "each is redriven once");
     assert_eq!(written_to(&cluster, "broker-a").await + written_to(&cluster, "broker-b").await, 60);
 
     // Two pull consumers with separate offsets each read all broker groups.
@@ -411,14 +413,16 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
         }
         assert_eq!(read, 60, "{name} reads all");
     }
-    let request = admin::ResetOffsetsRequest {
+    let request = admin::ResetOffsets {
         group: "worker".into(),
         topic: TOPIC.into(),
-        to: Some(admin::reset_offsets_request::To::End(true)),
+        to: Some(admin::reset_offsets::To::End(true)),
         ..Default::default()
     };
-    let reset = rpc.admin().reset_offsets(request).await.expect("a response").into_inner();
-    assert_eq!((reset.error, reset.queues.len()), (None, 4));
+    assert_eq!(
+        operation::queues(operation::apply(&rpc, Kind::ResetOffsets(request)).await).len(),
+        4
+    );
     let request = admin::GroupProgressRequest { group: "worker".into(), topic: TOPIC.into() };
     let progress = rpc.admin().group_progress(request).await.expect("a response").into_inner();
     assert_eq!((progress.error, progress.queues.len()), (None, 4));

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use proto::admin::operation::Kind;
 use proto::admin::{
     self, GroupProgressRequest, PutGroupRequest, QueryMessagesRequest, QueueChoice, QueuePlace,
-    ResetOffsetsRequest, TrackMessageRequest, message_track, query_messages_request::By,
-    reset_offsets_request::To,
+    ResetOffsets, TrackMessageRequest, message_track, query_messages_request::By,
+    reset_offsets::To,
 };
 use proto::clock::wall_now;
 use proto::v2;
@@ -18,6 +19,7 @@ use rand::{RngExt, SeedableRng};
 use tests::cluster::{DRAIN, ELECTION};
 use tests::consumer::{BATCH, INVISIBLE};
 use tests::faults::seed;
+use tests::operation;
 use tests::rpc::{DEADLINE, Rpc, resource};
 use tests::scale::time_limit;
 use tests::{Cluster, Producer, eventually, puller};
@@ -151,13 +153,14 @@ async fn offset_reset_is_atomic() {
         };
         let to =
             if before.iter().all(|offset| *offset == 0) { To::End(true) } else { To::Begin(true) };
-        let request = ResetOffsetsRequest {
+        let request = ResetOffsets {
             group: "audit".into(),
             topic: "orders".into(),
             to: Some(to),
             ..Default::default()
         };
-        let response = rpc.admin().reset_offsets(request).await.map(tonic::Response::into_inner);
+        let request = admin::ApplyOperationRequest::from(Kind::ResetOffsets(request));
+        let response = rpc.admin().apply_operation(request).await.map(tonic::Response::into_inner);
         killer.await.expect("the leader is killed");
         cluster.leader_after(status.term).await;
         let after = eventually("the group's offsets", ELECTION, async || {
@@ -199,15 +202,17 @@ async fn pull_consumer_follows_an_offset_reset() {
         let queue = queue.clone();
         tokio::spawn(async move { rpc.pull("audit", &queue, 50, Duration::from_secs(15)).await })
     };
-    let request = ResetOffsetsRequest {
+    let request = ResetOffsets {
         group: "audit".into(),
         topic: "orders".into(),
         queue_id: Some(0),
         to: Some(To::Offset(20)),
         ..Default::default()
     };
-    let response = rpc.admin().reset_offsets(request).await.expect("a response").into_inner();
-    assert_eq!((response.error, response.queues[0].to_offset), (None, 20));
+    assert_eq!(
+        operation::queues(operation::apply(&rpc, Kind::ResetOffsets(request)).await)[0].to_offset,
+        20
+    );
     let error = waiting.await.expect("ends").expect_err("the offset was reset");
     assert_eq!(error.code(), ILLEGAL_OFFSET);
     let late =

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use proto::admin;
 use tests::cluster::DRAIN;
 use tests::consumer::BATCH;
+use tests::operation;
 use tests::{Cluster, Written};
 
 const POLL: Duration = Duration::from_secs(2);
@@ -34,10 +35,7 @@ async fn retried_and_dead_lettered_body_is_written_once() {
     assert_eq!(consume(&cluster, "undertaker", "%DLQ%audit", COUNT).await, COUNT);
 
     let (leader, _) = cluster.leader().await;
-    let redrive =
-        admin::RedriveDeadLettersRequest { group: "audit".to_owned(), ..Default::default() };
-    let response = leader.rpc().admin().redrive_dead_letters(redrive).await.expect("a response");
-    assert_eq!(response.into_inner().count, COUNT as u64);
+    assert_eq!(operation::redrive(&leader.rpc(), "audit").await, COUNT as u64);
     assert_eq!(consume(&cluster, "audit", "orders", COUNT).await, COUNT);
 
     let label = "64 KiB, delivered twice, dead-lettered, redriven and consumed";

@@ -108,7 +108,7 @@ async function stuckGroup() {
   await hold(billing, HOUR_MS);
   await consumer('billing', 'paid');
   await open('/group?name=billing');
-  await see(new RegExp(`Offset 0 of orders, queue 0 is not acknowledged.\\s+${billing.clientId} received it \\w+.* ago, on attempt 2`));
+  await see(new RegExp(`offset 0 went to ${billing.clientId} \\d+ s ago, on attempt 2, and is not acknowledged`));
   await see('Conflicting subscriptions');
   await http.act('send', { topic: 'orders', body: 'second' });
   await page.locator('figcaption', { hasText: 'Lag 2' }).waitFor();
@@ -145,7 +145,7 @@ async function resetAndRedrive() {
   await review({});
   await see('2 skipped');
   await screenshot('confirm-reset');
-  await confirm('Queues reset: 1.');
+  await confirm('2 unread messages skipped');
   await see('No message is in flight.');
   await click('Reset offsets');
   await field('to').selectOption('time');
@@ -159,7 +159,7 @@ async function resetAndRedrive() {
   await screenshot('dead-letters');
   await click('Redrive');
   await review({});
-  await confirm('Dead letters redriven: 1.');
+  await confirm('1 messages of orders delivered again to shipping');
   for (const list of ['topics', 'groups', 'clients']) {
     await open(`/${list}`);
     await see('orders');
@@ -184,7 +184,7 @@ async function resendAndExport() {
   }
   await click('Resend selected');
   await screenshot('confirm-resend');
-  await confirm('Dead letters resent on broker-a: 1 of 2.');
+  await confirm('1 messages of orders delivered again to shipping');
   const received = [];
   await eventually(async () => {
     received.push(...await shipping.receive(9, HOUR_MS));

@@ -92,7 +92,7 @@ test('a binary body is downloaded byte for byte, also from a dead letter', async
 test('chosen dead letters are resent', async () => {
   expect(await client.post('/actions/resend', { group: 'billing' }), 400, /select 1 to 512/);
   const chosen = { group: 'billing', 'letter:1:broker-a': 'on', 'letter:4:broker-a': 'on', 'letter:2:broker-b': 'on' };
-  expect(await client.act('resend', chosen), 200, /on broker-a: 2\. .* on broker-b: 1\./);
+  expect(await client.act('resend', chosen), 200, /3 messages of orders delivered again to billing/);
   assert.deepEqual((await ids('/messages?topic=%25RETRY%25billing')).sort(), ['A1', 'A4', 'B2']);
   await client.shows(LETTERS, /A4 \S+ \S+ resent orders 3/, /A5 \S+ \S+ orders 3/);
 });

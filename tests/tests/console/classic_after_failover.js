@@ -17,8 +17,8 @@ test('the overview names the missing replica and NameServer', () => client.shows
   /Broker group broker-a is missing a replica/, /Replicas up 5 of 6/, /NameServer \S+ is unreachable from broker-/, /NameServers up 1 of 2/));
 
 test('neither a resend nor a redrive repeats a resent dead letter', async () => {
-  expect(await client.act('resend', { group: 'billing', 'letter:1:broker-a': 'on', 'letter:2:broker-a': 'on' }), 200, /broker-a: 1 of 2\./);
-  expect(await client.act('redrive', { group: 'billing' }), 200, /redriven: 7\./);
+  expect(await client.act('resend', { group: 'billing', 'letter:1:broker-a': 'on', 'letter:2:broker-a': 'on' }), 200, />1 messages of orders delivered again/);
+  expect(await client.act('redrive', { group: 'billing' }), 200, />7 messages of orders delivered again/);
   await client.shows('/messages?topic=%25RETRY%25billing&tag=*', /11 found/);
   await client.shows('/', /No dead letter is waiting/);
 });

@@ -37,8 +37,8 @@ test('a user who may not see the consumer group learns only the size', async () 
 
 test('forgetting the topic ends both', async () => {
   const fields = { group: 'billing', topic: 'orders' };
-  assert.match(plain(expect(await admin.post('/actions/forget-topic', fields), 200).text), /Unread messages 5 /);
-  assert.match((await admin.act('forget-topic', fields)).text, /Unread messages given up: 5\./);
+  assert.match(plain(expect(await admin.post('/actions/forget-topic', fields), 200).text), /Would be lost 5 messages of orders that billing has not consumed/);
+  assert.match((await admin.act('forget-topic', fields)).text, /Lost[^]*5 messages of orders/);
 
   await eventually(async () => assert.doesNotMatch(await admin.page('/topic?name=orders'), /keeps messages|refuses sends/));
 });

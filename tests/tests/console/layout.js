@@ -13,6 +13,7 @@ const { WAIT_MS } = require('./client');
 const VIEWPORT = { width: 1366, height: 768 };
 /** Narrower than the wide tables, which then scroll. */
 const NARROW_VIEWPORT = { width: 900, height: 768 };
+const PHONE_VIEWPORT = { width: 390, height: 800 };
 const MIN_BODY_CHARACTERS = 80;
 
 const LISTS_WITH_BODIES = ['/messages?topic=orders', '/messages?topic=%25DLQ%25billing', '/group?name=billing', '/timers?topic=orders', '/transactions'];
@@ -52,6 +53,19 @@ function visibleCharacters(element) {
   return [...Array(text.length).keys()].filter(isVisible).length;
 }
 
+/**
+ * Runs in Chromium.
+ * @returns {string[]} the texts of the cells that a later one covers, and of the ids that are cut off
+ */
+function hiddenCells() {
+  const isCovered = cell => {
+    const last = cell.parentElement.lastElementChild;
+    return cell !== last && last.getBoundingClientRect().left < cell.getBoundingClientRect().right - 1;
+  };
+  const isCutOff = cell => cell.matches('.id') && cell.scrollWidth > cell.clientWidth;
+  return [...document.querySelectorAll('td')].filter(cell => isCovered(cell) || isCutOff(cell)).map(cell => cell.textContent);
+}
+
 test('no button is clipped, and lists show much of a body', async context => {
   const browser = await launchChromium();
   context.after(() => browser.close());
@@ -77,5 +91,8 @@ test('no button is clipped, and lists show much of a body', async context => {
       await page.setViewportSize(viewport);
       assert.deepEqual(await page.evaluate(clippedButtons), [], `${path} at ${viewport.width} px`);
     }
+
+    await page.setViewportSize(PHONE_VIEWPORT);
+    assert.deepEqual(await page.evaluate(hiddenCells), [], `${path} on a phone`);
   }
 });

@@ -7,6 +7,7 @@ mod classic_clients;
 mod crawl;
 mod holds;
 mod notices;
+mod operations;
 
 use std::net::TcpListener;
 use std::path::Path;

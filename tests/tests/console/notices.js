@@ -94,7 +94,7 @@ test('a resent copy names its recipient, and is not tracked in other consumer gr
     /copy of an earlier message.* Only billing receives it/, /billing not consumed/, /shipping not a recipient/);
 
   const original = plain(await shop.page('/message?topic=orders&queue=0&offset=0'));
-  assert.match(original, /shipping consumed/);
+  assert.match(original, /shipping skipped/);
   assert.doesNotMatch(original, /copy of an earlier message/);
 
   await shop.act('delete-group', { name: 'billing' });

@@ -4,7 +4,7 @@
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
 
-const { Client, eventually, expect, topicForm } = require('./client');
+const { Client, eventually, expect, plain, topicForm } = require('./client');
 
 const client = new Client();
 
@@ -36,7 +36,8 @@ test('a cross-site request changes nothing, even with a valid token', async () =
 
   expect(await client.post('/confirm', { token }), 200);
   assert.match(await client.page('/topics'), /confirmed/);
-  expect(await client.post('/confirm', { token }), 410, /already used/);
+  expect(await client.post('/confirm', { token }), 200, /Topic saved/);
+  expect(await client.post('/confirm', { token: 'f00' }), 410, /has expired/);
 });
 
 test('text from users is never markup', async () => {
@@ -94,17 +95,64 @@ test('editing a topic or a group starts from its settings', async () => {
   assert.match(await client.page('/actions/topic?name=edited&edit=1'), /value="1day12h"/);
   await client.act('topic', { ...topicForm('edited'), edit: 1, queues: 3, retention: 'forever' });
   assert.match(await client.page('/actions/topic?name=edited&edit=1'), /name="queues" value="3"[^]*value="forever"/);
-  await client.act('topic', topicForm('edited'), 400);
+  expect(await client.post('/actions/topic', topicForm('edited')), 400, /topic edited exists/);
   await client.act('delete-topic', { name: 'edited' });
   assert.doesNotMatch(await client.page('/topics?q=edit'), />edited</);
 
   await client.act('group', { name: 'edited', max_attempts: 3, backoff: '1s 90s' });
   await client.act('group', { name: 'edited', edit: 1, max_attempts: 4, disabled: 'on' });
   assert.match(await client.page('/actions/group?name=edited&edit=1'), /value="4"[^]*value="1s 1m30s"/);
-  assert.match(await client.page('/group?name=edited'), /Delivery is disabled/);
+  assert.match(await client.page('/group?name=edited'), /consumption is disabled/);
   expect(await client.post('/actions/group', { name: 'edited', max_attempts: 3 }), 400, /exists/);
   await client.act('delete-group', { name: 'edited' });
   assert.match(await client.page('/groups'), /No consumer groups yet/);
+});
+
+/**
+ * Opens an edit form, and returns the fields that a browser would send with these changed.
+ * @param {string} action
+ * @param {string} name
+ */
+async function editForm(action, name) {
+  const was = plain((await client.page(`/actions/${action}?name=${name}&edit=1`)).match(/name="was" value="([^"]*)"/)[1]);
+  return changes => ({ ...Object.fromEntries(new URLSearchParams(was)), was, ...changes });
+}
+
+test('a form that has grown old changes only the fields that were touched', async () => {
+  await client.act('group', { name: 'stale', max_attempts: 3 });
+  const group = await editForm('group', 'stale');
+  await client.act('group', group({ disabled: 'on' }));
+  await client.act('group', group({ max_attempts: 5 }));
+  await client.shows('/group?name=stale', /consumption is disabled/, /Maximum attempts 5/);
+
+  await client.act('topic', topicForm('stale'));
+  const topic = await editForm('topic', 'stale');
+  await client.act('topic', topic({ queues: 3 }));
+  await client.act('topic', topic({ retention: '2h' }));
+  assert.match(await client.page('/actions/topic?name=stale&edit=1'), /name="queues" value="3"[^]*value="2h"/);
+
+  const tokens = [await client.preview('topic', topic({ queues: 4 })), await client.preview('group', group({ max_attempts: 6 }))];
+  await client.act('delete-topic', { name: 'stale' });
+  await client.act('delete-group', { name: 'stale' });
+  expect(await client.post('/confirm', { token: tokens[0] }), 400, /does not exist[^]*name="queues" value="4"/);
+  expect(await client.post('/confirm', { token: tokens[1] }), 400, /does not exist[^]*value="6"/);
+  for (const list of ['topics', 'groups']) assert.doesNotMatch(await client.page(`/${list}?q=stal`), />stale</);
+});
+
+test('a review refuses what the change would, and keeps the input', async () => {
+  await client.act('topic', { ...topicForm('strict'), DELAY: 'on' });
+  expect(await client.post('/actions/send', { topic: 'strict', body: 'kept', message_group: 'ann' }), 400, /FIFO[^]*kept</);
+  expect(await client.post('/actions/topic', { ...topicForm('huge'), queues: 1 << 30 }), 400, /value="huge"/);
+
+  const chinese = await client.post('/actions/topic', topicForm('strict'), { 'accept-language': 'zh' });
+  expect(chinese, 400, /名称已被占用/);
+});
+
+test('a delayed message is found by its key, and counted by a deletion', async () => {
+  await client.act('send', { topic: 'strict', body: 'later', keys: 'ann', delay: '1h' });
+
+  await client.shows('/messages?topic=strict&key=ann', /is delayed, and enters its queue on broker-a at/);
+  expect(await client.post('/actions/delete-topic', { name: 'strict' }), 200, /Would be lost[^]*1 delayed messages of strict/);
 });
 
 test('lite topics are listed and browsed', async () => {
@@ -133,7 +181,7 @@ test('a lower retention limit shows the unread messages that it deletes', async 
   assert.doesNotMatch((await preview({ retention_bytes: '10' })).text, /Unread messages that expire/);
   expect(await preview({ retention: '1ms' }), 200, /Unread messages that expire<\/dt><dd>2<[^]*Grace period<\/dt><dd>1m</);
   const harmless = await preview({ retention_bytes: '10 GiB' });
-  expect(harmless, 200, /10.0 GiB/);
+  expect(harmless, 200, /retention_bytes: not set → 10GiB/);
   assert.doesNotMatch(harmless.text, /unread/i);
 });
 

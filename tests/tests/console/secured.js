@@ -71,16 +71,22 @@ test('a user sees and changes only what its policies allow', async () => {
     `/lite-topics?topic=${other}`, `/group?name=${other}`]) {
     assert.doesNotMatch(expect(await tenant.get(path), 403, /no permission/).text, /confidential/);
   }
-  await tenant.act('send', { topic: other, body: 'hello' }, 403);
-  await tenant.act('topic', topicForm('foreign'), 403);
-  await tenant.act('resend', { group: other, 'letter:0:broker-a': 'on' }, 403);
-  await tenant.act('transfer', { broker: 'broker-a', node: 1 }, 403);
-  await tenant.act('user', { name, edit: 1, super_user: 'on' }, 403);
+  expect(await tenant.post('/actions/send', { topic: other, body: 'hello' }), 403);
+  expect(await tenant.post('/actions/topic', topicForm('foreign')), 403);
+  expect(await tenant.post('/actions/resend', { group: other, 'letter:0:broker-a': 'on' }), 403);
+  expect(await tenant.post('/actions/transfer', { broker: 'broker-a', node: 1 }), 403);
+  expect(await tenant.post('/actions/user', { name, edit: 1, super_user: 'on' }), 403);
   const token = await admin.preview('delete-topic', { name: own });
   expect(await tenant.post('/confirm', { token }), 410);
 
+  const denied = { name, resource: `Topic:${other},Topic:${own}`, actions: 'Get', deny: 'on' };
+  await admin.act('policy', denied);
+  await eventually(async () => expect(await tenant.get(`/messages?topic=${own}`), 403));
+  for (const resource of denied.resource.split(',')) await admin.act('delete-policy', { name, resource });
+
   await admin.act('delete-policy', { name, resource: `Topic:${name}-*` });
   await eventually(async () => expect(await tenant.get(`/topic?name=${own}`), 403));
+  await tenant.shows('/topics', /There is no topic that you may see/);
 });
 
 test('an unused session stays ended when its user is back', async () => {

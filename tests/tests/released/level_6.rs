@@ -8,7 +8,7 @@ use tests::{Cluster, eventually};
 use tokio::net::TcpStream;
 
 use crate::check::level_5::{auth_arguments, classic_send, connect};
-use crate::check::level_6::{REFUNDS, group_options, resend_first_dead_letter};
+use crate::check::level_6::{REFUNDS, group_options};
 use crate::check::{ack, receive};
 use crate::steps::{LATEST, admin, message, released, send};
 
@@ -83,4 +83,40 @@ async fn resent_dead_letter(cluster: &Cluster) {
     }
     assert_eq!(resend_first_dead_letter(cluster).await, 1);
     ack(cluster, REFUNDS, &receive(cluster, REFUNDS, 2, &["resent"]).await[0].handle).await;
+}
+
+/// The request of the RPC `ResendDeadLetters`, which the releases up to 0.1.5 have.
+#[derive(prost::Message)]
+struct ResendRequest {
+    #[prost(string, tag = "1")]
+    group: String,
+    #[prost(string, tag = "2")]
+    broker_name: String,
+    #[prost(uint64, repeated, tag = "3")]
+    offsets: Vec<u64>,
+}
+
+#[derive(prost::Message)]
+struct ResendResponse {
+    #[prost(uint64, tag = "2")]
+    count: u64,
+}
+
+/// Returns the number of messages that were resent.
+async fn resend_first_dead_letter(cluster: &Cluster) -> u64 {
+    let endpoint =
+        tonic::transport::Endpoint::from_shared(format!("http://{}", cluster.nodes[0].address));
+    let mut client = tonic::client::Grpc::new(endpoint.expect("an address").connect_lazy());
+    client.ready().await.expect("a connection");
+
+    let request =
+        ResendRequest { group: REFUNDS.0.into(), broker_name: "broker-a".into(), offsets: vec![0] };
+    let path = "/raftmq.admin.v1.Admin/ResendDeadLetters".parse().expect("a path");
+    let codec = proto::codec::Codec::<ResendRequest, ResendResponse>::default();
+    client
+        .unary(tonic::Request::new(request), path, codec)
+        .await
+        .expect("a response")
+        .get_ref()
+        .count
 }

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use proto::admin::change_request::Change;
 use proto::admin::get_traffic_request::Kind;
+use proto::admin::operation::Kind as Operation;
 use proto::admin::query_messages_request::By;
-use proto::admin::reset_offsets_request::To;
+use proto::admin::reset_offsets::To;
 use proto::admin::{self, LimitedKind, change_membership_request};
 use proto::clock::wall_now;
 use proto::{TransactionId, v2};
@@ -45,7 +46,9 @@ pub(super) fn calls(broker: &Broker, tenant: &str) -> Vec<Call> {
         reads(&plain),
         message_reads(tenant),
         message_changes(broker, tenant, &plain),
+        operations(tenant, &plain),
         setting_changes(&plain),
+        planned_and_applied([forget_new_topic(&plain)]),
         deletions(tenant, &plain),
     ];
     parts.into_iter().flatten().collect()
@@ -162,16 +165,61 @@ fn message_changes(broker: &Broker, name: &str, plain: &str) -> Vec<Call> {
         ResolveTransactionRequest { transaction_id: transaction, commit: true },
         ImportMessagesRequest { topic: plain, messages: [imported.clone()], dry_run: true },
         ImportMessagesRequest { topic: plain, messages: [imported], nonce: nonce },
-        ResendMessageRequest { topic: plain, group: plain, broker_name: BROKER },
-        ResendDeadLettersRequest { group: name, broker_name: BROKER, offsets: [1_u64] },
-        RedriveDeadLettersRequest { group: name },
-        ResetOffsetsRequest { topic: plain, group: plain, to: To::Begin(true) },
-        ReleaseHandoverRequest { topic: plain, group: plain },
-        ReleaseRolloutRequest { topic: plain, group: plain },
-        SkipRetriesRequest { topic: name, group: name },
-        PurgeMessagesRequest { topic: plain, before_ms: wall_now().0, dry_run: true },
-        PurgeMessagesRequest { topic: plain, before_ms: wall_now().0 },
     ]
+}
+
+fn operations(name: &str, plain: &str) -> Vec<Call> {
+    let names = message!(GroupTopic { topic: plain, group: plain });
+    let letter = message!(DeadLetterPlace { broker_name: BROKER, offset: 1_u64 });
+    let by_key = message!(Selection { key: "key" });
+
+    planned_and_applied([
+        Operation::ResendMessage(message!(ResendMessage {
+            topic: plain,
+            group: plain,
+            broker_name: BROKER
+        })),
+        Operation::ResendMessage(message!(ResendMessage {
+            topic: plain,
+            group: plain,
+            selection: by_key.clone()
+        })),
+        Operation::ResendDeadLetters(message!(ResendDeadLetters {
+            group: name,
+            letters: [letter]
+        })),
+        Operation::RedriveDeadLetters(message!(RedriveDeadLetters {
+            group: name,
+            selection: by_key
+        })),
+        Operation::RedriveDeadLetters(message!(RedriveDeadLetters {
+            group: name,
+            all_groups: true
+        })),
+        Operation::ResetOffsets(message!(ResetOffsets {
+            topic: plain,
+            group: plain,
+            to: To::Begin(true)
+        })),
+        Operation::ReleaseHandover(names.clone()),
+        Operation::ReleaseRollout(names),
+        Operation::SkipRetries(message!(SkipRetries { topic: name, group: name })),
+        Operation::PurgeMessages(message!(PurgeMessages { topic: plain, before_ms: wall_now().0 })),
+    ])
+}
+
+fn forget_new_topic(name: &str) -> Operation {
+    Operation::ForgetTopic(message!(GroupTopic { topic: format!("new-{name}"), group: name }))
+}
+
+fn planned_and_applied(operations: impl IntoIterator<Item = Operation>) -> Vec<Call> {
+    let both = |operation: admin::Operation| {
+        calls![
+            PlanOperationRequest { operation: operation.clone() },
+            ApplyOperationRequest { operation: operation },
+        ]
+    };
+    operations.into_iter().map(Into::into).flat_map(both).collect()
 }
 
 fn setting_changes(name: &str) -> Vec<Call> {
@@ -204,8 +252,6 @@ fn setting_changes(name: &str) -> Vec<Call> {
             broker_name: BROKER,
             subscriptions: [message!(Subscription { topic: new_name, group: name })]
         },
-        ForgetTopicRequest { topic: new_name, group: name, dry_run: true },
-        ForgetTopicRequest { topic: new_name, group: name },
         ChangeRequest { change: Change::PutQuota(quota) },
         ChangeRequest { change: Change::PutQuota(group_quota) },
         ChangeRequest { change: Change::PutRetention(retention) },
@@ -217,8 +263,16 @@ fn setting_changes(name: &str) -> Vec<Call> {
 fn deletions(name: &str, plain: &str) -> Vec<Call> {
     let dead_letters = format!("%DLQ%{name}");
     let retirement = message!(RetireTopic { topic: dead_letters.as_str(), broker_name: BROKER });
+    let purge = message!(PurgeMessages { topic: dead_letters, before_ms: wall_now().0 });
+    let [group, topic] =
+        [Operation::DeleteGroup(plain.into()), Operation::DeleteTopic(plain.into())];
+
     calls![
-        PurgeMessagesRequest { topic: dead_letters, before_ms: wall_now().0 },
+        PlanOperationRequest { operation: admin::Operation::from(group) },
+        PlanOperationRequest { operation: admin::Operation::from(topic) },
+        ApplyOperationRequest {
+            operation: admin::Operation::from(Operation::PurgeMessages(purge))
+        },
         ChangeRequest { change: Change::RetireTopic(retirement) },
         ChangeRequest { change: Change::DeleteGroup(plain.to_owned()) },
         ChangeRequest { change: Change::DeleteTopic(plain.to_owned()) },

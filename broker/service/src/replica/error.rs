@@ -378,7 +378,28 @@ impl Error {
     /// The cause that tools act on.
     pub(crate) fn cause(&self) -> Cause {
         match self {
-            Error::TopicNotFound(_) => Cause::TopicNotFound,
+            Error::TopicNotFound(_) | Error::Rejected(Rejection::TopicNotFound) => {
+                Cause::TopicNotFound
+            }
+            Error::Rejected(Rejection::GroupNotFound) => Cause::GroupNotFound,
+            Error::Rejected(
+                Rejection::QueueNotFound { .. } | Rejection::OffsetOutOfRange { .. },
+            ) => Cause::OutOfRange,
+            Error::Name(_) => Cause::InvalidName,
+            Error::Filter(_) => Cause::InvalidFilter,
+            Error::Level { .. } => Cause::UpgradeUnfinished,
+            Error::NotLeader { .. } | Error::Stopped => Cause::NoLeader,
+            Error::Unknown => Cause::NoResponse,
+            Error::Overloaded(_)
+            | Error::NoSpace(_)
+            | Error::QuotaExceeded(_)
+            | Error::Rejected(
+                Rejection::TooManyQueues { .. }
+                | Rejection::TooManyTopics { .. }
+                | Rejection::TooManyGroups { .. }
+                | Rejection::TooManyQuotas { .. }
+                | Rejection::TooManyUsers { .. },
+            ) => Cause::LimitReached,
             Error::TooManyQueuesToScan => Cause::TooManyQueuesToScan,
             Error::TierNotSet => Cause::TierNotSet,
             Error::Tier(_) | Error::NotCached(_) => Cause::TieredStorage,

@@ -106,10 +106,11 @@ pub use transactions::commands::{
 };
 pub use users::commands::PutUser;
 pub use views::copies::EntryKind;
+pub use views::dead_letters::ReturnTarget;
 pub use views::delivery::{DueDelivery, QueueProgress, RenewalCandidate};
 pub use views::in_flight::{InFlightAt, UnrenewedResponse};
 pub use views::lite::{LiteAvailability, LiteTopicStats};
-pub use views::offsets::{Backlog, Consumption};
+pub use views::offsets::{Backlog, Consumption, ResetPlan};
 pub use views::placement::HandoverMark;
 pub use views::retention::{ExpiryBounds, MessageLocation, ReferenceCursor, RetentionStats};
 pub use views::segments::Segment;

@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use super::{replica_builds::Comparisons, stats, unreached};
 use crate::{
     admin::session::Session,
-    failure::Failure,
     output::{Report, Rows},
 };
 
@@ -140,9 +139,7 @@ impl Transfer {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let request =
             TransferLeaderRequest { broker_name: self.broker.to_string(), node_id: self.node_id };
-        let response =
-            session.call(request, |mut c, r| async move { c.transfer_leader(r).await }).await?;
-        Failure::of(response.error)?;
+        let response = session.call(request).await?;
         let json = json!({ "broker": self.broker.as_str(), "leader_id": response.leader_id });
         let text = format!("broker {}: node {} leads", self.broker, response.leader_id);
         Ok(Report::new(json).line(text))

@@ -68,9 +68,7 @@ impl UpdateQuota {
 }
 
 pub(crate) async fn list(session: &Session) -> Result<Vec<Quota>, Failure> {
-    let response = session
-        .call(ListQuotasRequest {}, |mut c, r| async move { c.list_quotas(r).await })
-        .await?;
+    let response = session.partial(ListQuotasRequest {}).await?;
     Failure::of(response.error).map(|()| response.quotas)
 }
 

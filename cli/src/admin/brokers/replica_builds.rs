@@ -28,15 +28,11 @@ impl Default for Comparisons {
 
 impl Comparisons {
     pub(super) async fn fetch(session: &Session) -> Self {
-        let response = session.call(DescribeReplicasRequest::default(), |mut c, r| async move {
-            c.describe_replicas(r).await
-        });
+        let response = session.partial(DescribeReplicasRequest::default());
         let groups = response
             .await
             .and_then(|response| Failure::of(response.error).map(|()| response.groups));
-        Self(groups.map_err(|failure| match failure {
-            Failure::Rejected(why) | Failure::NotDone(why) | Failure::Unknown(why) => why,
-        }))
+        Self(groups.map_err(|failure| failure.reason().to_owned()))
     }
 
     fn group(&self, broker: &str) -> Option<&ReplicaComparison> {

@@ -139,9 +139,7 @@ pub(crate) async fn pending(session: &Session, broker: &str) -> Result<Vec<Pendi
 
 async fn list_pending(session: &Session, broker: &str) -> Result<ListPendingResponse, Failure> {
     let request = ListPendingRequest { broker_name: broker.to_owned() };
-    let mut response =
-        session.call(request, |mut c, r| async move { c.list_pending(r).await }).await?;
-    Failure::of(response.error.take())?;
+    let response = session.call(request).await?;
     Ok(response)
 }
 

@@ -24,7 +24,6 @@ use crate::{
             time::{format_time, heading},
         },
     },
-    failure::Failure,
     output::{Report, Rows},
 };
 
@@ -134,10 +133,7 @@ pub(crate) async fn traffic(
 
 pub(crate) async fn stats(through: &Session, node: &Node) -> Result<BrokerStatsResponse> {
     let session = node.session(through).await?;
-    let response = session
-        .call(BrokerStatsRequest {}, |mut c, r| async move { c.broker_stats(r).await })
-        .await?;
-    Failure::of(response.error.clone())?;
+    let response = session.call(BrokerStatsRequest {}).await?;
     Ok(response)
 }
 

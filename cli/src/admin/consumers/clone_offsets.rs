@@ -4,11 +4,12 @@ use anyhow::{Result, bail};
 use clap::Args;
 use proto::{
     ConsumerGroup, Topic,
-    admin::{ResetOffsetsRequest, reset_offsets_request::To},
+    admin::{ResetOffsets, operation::Kind, reset_offsets::To},
 };
 use serde_json::json;
 
 use super::consumer_group;
+use crate::admin::operation;
 use crate::{
     admin::{session::Session, ui::confirmation::Confirmation},
     failure::Failure,
@@ -50,17 +51,14 @@ impl Clone {
         let mut rows = Rows::new(["broker", "queue", "from", "to"]);
         let mut json = Vec::new();
         for queue in queues {
-            let request = ResetOffsetsRequest {
+            let reset = ResetOffsets {
                 group: to.to_string(),
                 topic: topic.to_string(),
                 broker_name: queue.broker_name.clone(),
                 queue_id: Some(queue.queue_id),
                 to: Some(To::Offset(queue.committed_offset)),
             };
-            let response =
-                session.call(request, |mut c, r| async move { c.reset_offsets(r).await }).await?;
-            Failure::of(response.error)?;
-            for reset in response.queues {
+            for reset in operation::apply(session, Kind::ResetOffsets(reset)).await?.queues() {
                 rows.push([
                     reset.broker_name.clone(),
                     reset.queue_id.to_string(),

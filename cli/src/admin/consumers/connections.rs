@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 
 use crate::{
     admin::session::Session,
-    failure::Failure,
     output::{Report, Rows},
 };
 
@@ -51,10 +50,7 @@ impl Producers {
 }
 
 pub(crate) async fn connections(session: &Session) -> Result<ListConnectionsResponse> {
-    let mut response = session
-        .call(ListConnectionsRequest {}, |mut c, r| async move { c.list_connections(r).await })
-        .await?;
-    Failure::of(response.error.take())?;
+    let mut response = session.call(ListConnectionsRequest {}).await?;
     response.connections.sort_by(|a, b| (&a.group, &a.client_id).cmp(&(&b.group, &b.client_id)));
     Ok(response)
 }

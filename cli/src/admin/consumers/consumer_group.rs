@@ -8,7 +8,7 @@ use proto::{
     ConsumerGroup, Topic,
     admin::{
         GroupConfig, GroupProgressRequest, GroupSpec, LimitedKind, ListGroupsRequest,
-        QueueProgress, RetryBackoff, change_request::Change,
+        QueueProgress, RetryBackoff, operation::Kind,
     },
     lite::AllGroupAttributes,
     spec::{Order, attribute_changes},
@@ -18,10 +18,10 @@ use serde_json::{Value, json};
 use super::{backoff, group_options};
 use crate::{
     admin::{
-        metadata::deletion::Deletion,
-        session::{Session, change, resolve, specs},
+        metadata::deletion,
+        operation::{self, OperationFlags},
+        session::{Session, resolve, specs},
         topics::{lite, unread},
-        ui::confirmation::Confirmation,
     },
     failure::Failure,
     output::{Report, Rows},
@@ -160,7 +160,7 @@ pub(crate) struct DeleteGroup {
     #[arg(short = 'r', long = "removeOffset", action = clap::ArgAction::Set)]
     remove_offset: Option<bool>,
     #[command(flatten)]
-    confirmation: Confirmation,
+    flags: OperationFlags,
 }
 
 impl DeleteGroup {
@@ -169,23 +169,31 @@ impl DeleteGroup {
         if self.remove_offset == Some(false) {
             return self.keep_offsets(session).await;
         }
-        self.confirmation
-            .get(&format!("delete consumer group {} with its progress", self.group))?;
-        let done = change::delete(session, Change::DeleteGroup(self.group.to_string())).await?;
-        let remains = Deletion::Group(self.group.as_str()).remains(session).await;
-        let json = json!({ "done": done.name(), "group": self.group.to_string() });
-        Ok(Report::new(json).line(format!("consumer group {} {done}", self.group)).note(remains))
+
+        let group = &self.group;
+        let question = format!("delete consumer group {group} with its progress");
+        let deletion = Kind::DeleteGroup(group.to_string());
+        let summary = self.flags.run(session, deletion, |_| Some(question)).await?;
+        Ok(deletion::report(&summary, "consumer group", "group", group.as_str()))
     }
 
     async fn keep_offsets(&self, session: &Session) -> Result<Report> {
-        self.confirmation.get(&format!("delete the settings of consumer group {}", self.group))?;
-        let exists = find(session, &self.group).await?.is_some();
-        group_options::delete_settings(session, &self.group).await?;
-        let remains = Deletion::Group(self.group.as_str()).remains(session).await;
-        let done = if exists { change::Deleted::Now } else { change::Deleted::Absent };
-        let json = json!({ "done": done.name(), "group": self.group.to_string() });
+        let group = &self.group;
+        anyhow::ensure!(
+            !self.flags.dry_run,
+            "--dryRun cannot be used with -r false, which deletes no offset"
+        );
+        self.flags.confirmation.get(&format!("delete the settings of consumer group {group}"))?;
+
+        let exists = find(session, group).await?.is_some();
+        group_options::delete_settings(session, group).await?;
+        let remains = operation::staying_after(session, Kind::DeleteGroup(group.to_string())).await;
+
+        let (done, words) =
+            if exists { ("deleted", "deleted") } else { ("absent", "does not exist") };
+        let json = json!({ "done": done, "group": group.as_str() });
         Ok(Report::new(json)
-            .line(format!("consumer group {} {done}; offsets kept", self.group))
+            .line(format!("consumer group {group} {words}; offsets kept"))
             .note(remains))
     }
 }
@@ -198,9 +206,7 @@ pub(crate) async fn queues(
 ) -> Result<Vec<QueueProgress>> {
     let topic = topic.map(Topic::to_string).unwrap_or_default();
     let request = GroupProgressRequest { group: group.to_owned(), topic };
-    let response =
-        session.call(request, |mut c, r| async move { c.group_progress(r).await }).await?;
-    Failure::of(response.error)?;
+    let response = session.call(request).await?;
     let mut queues = response.queues;
     let key = |q: &QueueProgress| (q.topic.clone(), q.broker_name.clone(), q.queue_id);
     queues.sort_by_key(key);
@@ -282,9 +288,7 @@ pub(crate) async fn find(
 ) -> Result<Option<GroupConfig>, Failure> {
     let mut session = session.clone();
     session.scope.group = Some(group.clone());
-    let response = session
-        .call(ListGroupsRequest {}, |mut c, r| async move { c.list_groups(r).await })
-        .await?;
+    let response = session.partial(ListGroupsRequest {}).await?;
     let found = response.groups.into_iter().find(|known| known.group == group.as_str());
     if found.is_none() {
         Failure::of(response.error)?;
@@ -293,11 +297,7 @@ pub(crate) async fn find(
 }
 
 pub(crate) async fn groups(session: &Session) -> Result<Vec<GroupConfig>, Failure> {
-    let response = session
-        .call(ListGroupsRequest {}, |mut c, r| async move { c.list_groups(r).await })
-        .await?;
-    Failure::of(response.error)?;
-    Ok(response.groups)
+    Ok(session.call(ListGroupsRequest {}).await?.groups)
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ impl Status {
         let queues = consumer_group::queues(session, &group, None).await?;
         let request = ListInFlightRequest { group: group.clone(), ..Default::default() };
         let ListInFlightResponse { messages: deliveries, truncated, .. } =
-            session.call(request, |mut c, r| async move { c.list_in_flight(r).await }).await?;
+            session.partial(request).await?;
         let in_flight = by_client(&deliveries);
         let connected: BTreeSet<&str> = mine.iter().map(|one| one.client_id.as_str()).collect();
         let gone = |id: &&String| {

@@ -1,46 +1,94 @@
 //! dlqRedrive.
 
+use std::{collections::BTreeSet, num::NonZeroU32};
+
 use anyhow::Result;
 use clap::Args;
-use proto::{ConsumerGroup, admin::RedriveDeadLettersRequest};
+use proto::{
+    ConsumerGroup, Topic,
+    admin::{RedriveDeadLetters, message_count::Kind::Resent, operation::Kind},
+};
 use serde_json::json;
 
-use crate::{admin::session::Session, failure::Failure, output::Report};
+use crate::{
+    admin::{
+        messages::{query::TimeRange, selection::Filters},
+        operation::{self, OperationFlags},
+        session::Session,
+    },
+    output::Report,
+};
 
 #[derive(Debug, Args)]
 pub(crate) struct Redrive {
-    /// Consumer group whose dead letters are redriven.
+    /// Consumer group whose dead letters are redriven. No other receives them.
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
+    /// Only those that were sent to this topic.
+    #[arg(short = 't', long = "topic")]
+    topic: Option<Topic>,
+    #[command(flatten)]
+    times: TimeRange,
+    #[command(flatten)]
+    filters: Filters,
     /// Maximum number of messages per broker group [default: all].
     #[arg(short = 'm', long = "maxCount", default_value_t = 0, hide_default_value = true)]
     max: u64,
-    /// Delivers them to this consumer group alone, not to every one that consumes their topics.
+    /// At most this many messages a second [default: no limit].
+    #[arg(long)]
+    rate: Option<NonZeroU32>,
+    /// Delivers them to every consumer group of their topics, also to those that have consumed them.
+    #[arg(long = "allGroups", conflicts_with = "_group_only")]
+    all_groups: bool,
+    /// Delivers them to this consumer group alone, which is the default.
     #[arg(long = "groupOnly")]
-    group_only: bool,
+    _group_only: bool,
+    #[command(flatten)]
+    flags: OperationFlags,
 }
 
 impl Redrive {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let group = self.group.to_string();
-        let mut request = RedriveDeadLettersRequest { max: self.max, ..Default::default() };
-        let field = if self.group_only { &mut request.only_group } else { &mut request.group };
-        field.clone_from(&group);
-        let response = session
-            .call(request, |mut c, r| async move { c.redrive_dead_letters(r).await })
-            .await?;
-        Failure::of(response.error)?;
-        let text = format!("{} dead letters of {group} redriven to their queues", response.count);
-        let mut others = response.other_groups;
-        others.sort();
-        others.dedup();
-        let report =
-            Report::new(json!({ "group": group, "count": response.count, "other_groups": others }))
-                .line(text);
-        Ok(match others.join(", ").as_str() {
-            "" => report,
-            others => report
-                .line(format!("these groups receive them too (--groupOnly avoids that): {others}")),
-        })
+        let group = self.group.as_str();
+        let redrive = Kind::RedriveDeadLetters(RedriveDeadLetters {
+            group: group.to_owned(),
+            max: self.max,
+            all_groups: self.all_groups,
+            topic: self.topic.as_ref().map(Topic::to_string).unwrap_or_default(),
+            selection: Some(self.times.selection(&self.filters)),
+            rate: self.rate.map_or(0, NonZeroU32::get),
+        });
+        let summary = if self.all_groups {
+            let question = format!("redrive the dead letters of {group} to every consumer group");
+            self.flags.run(session, redrive, |_| Some(question)).await?
+        } else {
+            self.flags.run_unasked(session, redrive).await?
+        };
+
+        let count = summary.count(Resent, group);
+        let stranded: u64 = summary.staying().iter().map(|item| item.count).sum();
+        let mut others = BTreeSet::from_iter(summary.effects().into_iter().map(|item| item.group));
+        others.remove(group);
+        let mut report = Report::new(json!({
+            "group": group, "count": count, "other_groups": others, "stranded": stranded,
+            "dry_run": summary.is_plan(),
+        }));
+
+        if summary.is_plan() {
+            let line = format!("dry run: would redrive {count} dead letters of {group}");
+            return Ok(operation::report(&summary, report.line(line)));
+        }
+        report = report.line(format!("{count} dead letters of {group} redriven to their queues"));
+        if !others.is_empty() {
+            let others = Vec::from_iter(others).join(", ");
+            report = report.line(format!("these groups receive them too: {others}"));
+        }
+        report = match operation::staying_note(&summary) {
+            Some(note) if count == 0 && summary.error().is_none() => {
+                report.note(None).failing(note)
+            }
+            note => report.note(note),
+        };
+        Ok(operation::report(&summary, report))
     }
 }

@@ -12,7 +12,7 @@ use crate::{admin::session::Session, failure::Failure};
 /// The options of one group, or of all if `group` is empty.
 pub(crate) async fn list(session: &Session, group: &str) -> Result<Vec<GroupOptions>, Failure> {
     let request = ListGroupOptionsRequest { group: group.to_owned() };
-    let listed = session.call(request, |mut c, r| async move { c.list_group_options(r).await });
+    let listed = session.partial(request);
     let listed = listed.await?;
     Failure::of(listed.error)?;
     Ok(listed.options)
@@ -52,7 +52,6 @@ pub(crate) async fn delete_settings(
 ) -> Result<(), Failure> {
     let options = GroupOptions { group: group.to_string(), deleted: true, ..Default::default() };
     let request = PutGroupOptionsRequest { options: Some(options) };
-    let response =
-        session.call(request, |mut c, r| async move { c.put_group_options(r).await }).await?;
+    let response = session.partial(request).await?;
     Failure::of(response.error)
 }

@@ -5,14 +5,17 @@ use clap::{ArgGroup, Args};
 use proto::{
     ConsumerGroup, Topic,
     admin::{
-        Error, HandoverBacklog, HeldQueue, ListHandoversRequest, ListHandoversResponse,
-        ReleaseHandoverRequest, error::Fate,
+        Error, GroupTopic, HandoverBacklog, HeldQueue, ListHandoversRequest, ListHandoversResponse,
+        error::Fate, operation::Kind,
     },
 };
 use serde_json::{Value, json};
 
 use crate::{
-    admin::{session::Session, ui::confirmation::Confirmation},
+    admin::{
+        operation::{self, OperationFlags},
+        session::Session,
+    },
     failure::Failure,
     output::{Report, Rows},
 };
@@ -67,30 +70,32 @@ pub(crate) struct Release {
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
     #[command(flatten)]
-    confirmation: Confirmation,
+    flags: OperationFlags,
 }
 
 impl Release {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let Self { topic, group, confirmation } = self;
-        confirmation.get(&format!("let {group} get messages of {topic} before earlier ones"))?;
-        let request = ReleaseHandoverRequest { topic: topic.to_string(), group: group.to_string() };
-        let response =
-            session.call(request, |mut c, r| async move { c.release_handover(r).await }).await?;
-        let released = response.released;
+        let Self { topic, group, flags } = self;
+        let names = GroupTopic { group: group.to_string(), topic: topic.to_string() };
+        let question = format!("let {group} get messages of {topic} before earlier ones");
+        let summary = flags.run(session, Kind::ReleaseHandover(names), |_| Some(question)).await?;
+
+        let released: Vec<_> = summary.outcomes().flat_map(|one| one.released.clone()).collect();
         let report =
             Report::new(json!({ "released": released.iter().map(held_json).collect::<Vec<_>>() }));
         let report = if released.is_empty() {
             report.line("no queue was released")
+        } else if summary.is_plan() {
+            report.line("dry run: these queues would no longer wait:").rows(held_rows(&released))
         } else {
             report.line("these queues no longer wait:").rows(held_rows(&released))
         };
-        with_error(report, response.error)
+        Ok(operation::report(&summary, report))
     }
 }
 
 /// The report on the brokers that responded is printed before the error of the others.
-pub(super) fn with_error(report: Report, error: Option<Error>) -> Result<Report> {
+fn with_error(report: Report, error: Option<Error>) -> Result<Report> {
     match error {
         None => Ok(report),
         Some(error) if error.fate() == Fate::Rejected => bail!(Failure::Rejected(error.message)),
@@ -117,8 +122,7 @@ async fn list(
         topic: topic.map(Topic::to_string).unwrap_or_default(),
         group: group.map(ConsumerGroup::to_string).unwrap_or_default(),
     };
-    let call = session.call(request, |mut c, r| async move { c.list_handovers(r).await });
-    let mut listed = call.await?;
+    let mut listed = session.partial(request).await?;
     let ListHandoversResponse { held, backlogs, error, .. } = &mut listed;
     backlogs.retain(|backlog| held.iter().any(|queue| waits_for(queue, backlog)));
     held.retain(|queue| {

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use crate::{
     admin::{session::Session, ui::time::format_time},
-    failure::Failure,
     output::{Report, Rows},
 };
 
@@ -36,9 +35,7 @@ impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let topic = self.topic.map(|topic| topic.to_string()).unwrap_or_default();
         let request = ListInFlightRequest { group: self.group.to_string(), topic, max: self.max };
-        let response =
-            session.call(request, |mut c, r| async move { c.list_in_flight(r).await }).await?;
-        Failure::of(response.error)?;
+        let response = session.call(request).await?;
         let header =
             ["topic", "broker", "queue", "offset", "held by", "attempt", "since", "due", ""];
         let mut rows = Rows::new(header);

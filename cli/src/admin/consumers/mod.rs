@@ -14,6 +14,5 @@ pub(super) mod in_flight;
 mod obstacles;
 pub(super) mod offsets;
 pub(super) mod progress;
-mod reset_effect;
 mod retries;
 pub(super) mod rollouts;

@@ -1,43 +1,42 @@
 //! resetOffsetByTime, skipAccumulatedMessage.
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use proto::{
     BrokerName, ConsumerGroup, Topic,
     admin::{
-        QueueProgress, QueueReset, ResetOffsetsRequest, ResetOffsetsResponse,
-        reset_offsets_request::To,
+        ResetOffsets,
+        message_count::Kind::{Replayed, Retries, Skipped},
+        operation::Kind,
+        reset_offsets::To,
     },
 };
+use raftmq_admin::Summary;
 use serde_json::json;
 
 use super::{
     consumer_group,
-    reset_effect::{Effect, preview},
-    retries::{Found, Retries, RetryOutcome},
+    retries::{Left, RetryCounts, count_left, retries_of},
 };
 use crate::{
     admin::{
+        operation::{self, OperationFlags},
         session::{Session, resolve},
-        ui::{
-            confirmation::Confirmation,
-            time::{TimeArg, format_time_with_zone},
-        },
+        ui::time::{TimeArg, format_time_with_zone},
     },
     failure::Failure,
     output::{Report, Rows},
 };
 
 /// The flags that both commands have.
-#[derive(Debug, Clone, Copy, Args)]
+#[derive(Debug, Args)]
 struct Options {
     /// Also skips the retries that classic consumers have left of this topic. Those of the group's
     /// other topics stay.
     #[arg(long = "skipRetries")]
     skip_retries: bool,
-    /// Shows how many messages it would skip or replay, and changes nothing.
-    #[arg(long = "dryRun", alias = "dry-run")]
-    dry_run: bool,
+    #[command(flatten)]
+    flags: OperationFlags,
 }
 
 #[derive(Debug, Args)]
@@ -65,8 +64,6 @@ pub(crate) struct Reset {
     force: Option<bool>,
     #[command(flatten)]
     options: Options,
-    #[command(flatten)]
-    confirmation: Confirmation,
 }
 
 impl Reset {
@@ -83,17 +80,17 @@ impl Reset {
             Some(broker) => broker_name(session, broker).await?,
             None => String::new(),
         };
-        let request = ResetOffsetsRequest {
+        let reset = ResetOffsets {
             group: self.group.to_string(),
             topic: self.topic.to_string(),
             broker_name,
             queue_id: self.queue,
             to: Some(to),
         };
-        let ask = (self.force != Some(true)).then_some(&self.confirmation);
         let question =
             format!("reset the offsets of consumer group {} in {}", self.group, self.topic);
-        reset(session, request, self.options, ask.map(|ask| (ask, question))).await
+        let question = (self.force != Some(true)).then_some(question);
+        self.options.reset(session, reset, question).await
     }
 }
 
@@ -119,105 +116,104 @@ pub(crate) struct Skip {
     force: Option<bool>,
     #[command(flatten)]
     options: Options,
-    #[command(flatten)]
-    confirmation: Confirmation,
 }
 
 impl Skip {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let request = ResetOffsetsRequest {
+        let reset = ResetOffsets {
             group: self.group.to_string(),
             topic: self.topic.to_string(),
             to: Some(To::End(true)),
             ..Default::default()
         };
-        let ask = (self.force != Some(true)).then_some(&self.confirmation);
         let question = format!("skip the backlog of {} in {}", self.group, self.topic);
-        reset(session, request, self.options, ask.map(|ask| (ask, question))).await
+        let question = (self.force != Some(true)).then_some(question);
+        self.options.reset(session, reset, question).await
     }
 }
 
-/// `ask` has the question, unless the reset is forced.
-async fn reset(
-    session: &Session,
-    request: ResetOffsetsRequest,
-    options: Options,
-    ask: Option<(&Confirmation, String)>,
-) -> Result<Report> {
-    // A user may have the right to reset, but not to read the progress.
-    let progress =
-        consumer_group::queues(session, &request.group, Some(&request.topic.parse()?)).await;
-    let config = consumer_group::find(session, &request.group.parse()?).await;
-    let retries = Retries { session, reset: &request };
-    if options.dry_run {
-        let group = &request.group;
-        let progress = progress?;
-        ensure!(
-            config?.is_some(),
-            Failure::Rejected(format!("consumer group {group} does not exist"))
-        );
-        let queues = preview(session, &request, &progress).await?;
-        let outcome = preview_retries(&retries, options).await?;
-        return Ok(outcome.add_to(report(&request, &queues, &progress, None, true), true));
-    }
-
-    let progress = progress.unwrap_or_default();
-    if let Some((ask, question)) = ask.filter(|(ask, _)| !ask.is_given()) {
-        let of_retries = preview_retries(&retries, options).await?.in_question();
-        let queues = preview(session, &request, &progress).await;
-        let effect = queues
-            .map(|resets| format!(", which {}", in_words(Effect::of_all(&resets, &progress))));
-        let effect = effect.unwrap_or_default();
-        ask.get(&format!("{question} to {}{effect}{of_retries}", target(&request)))?;
-    } else if options.skip_retries {
-        retries.preview_skip().await?;
-    }
-
-    // The retries go first. Afterwards, some could be of messages that arrived since the reset.
-    let mut skipped = None;
-    if options.skip_retries {
-        // A reset that will be refused must not cost the retries.
-        preview(session, &request, &progress).await?;
-        let skip = retries.skip().await;
-        skipped = Some(
-            skip.context("the offsets were not reset, but some retries may be skipped")?.count,
-        );
-    }
-
-    let response = send(session, &request).await.map_err(|failure| match skipped {
-        Some(count) => {
-            anyhow!(failure).context(format!("{count} retries were skipped before the reset"))
+impl Options {
+    /// There is no `question` if the reset is forced.
+    async fn reset(
+        &self,
+        session: &Session,
+        reset: ResetOffsets,
+        question: Option<String>,
+    ) -> Result<Report> {
+        let operation = Kind::ResetOffsets(reset.clone());
+        if self.flags.dry_run {
+            let plan = operation::dry_run(session, operation).await?;
+            let retries = self.plan_retries(session, &reset).await?;
+            return Ok(retries.add_to(report(&reset, &plan, None)));
         }
-        None => anyhow!(failure),
-    })?;
-    let outcome = RetryOutcome { skipped, left: retries.estimate().await };
 
-    let ordered = config.is_ok_and(|config| config.is_some_and(|config| config.fifo));
-    let warning = (ordered && response.queues.iter().any(|queue| queue.ended > 0)).then(|| format!("warning: ordered group {} held deliveries; its consumers may process old and replayed messages at the same time. Stop them before a reset to keep the order", request.group));
-    Ok(outcome.add_to(report(&request, &response.queues, &progress, warning, false), false))
+        // A reset that will be refused must not cost the retries, so a skip needs the plan too.
+        let question = question.filter(|_| !self.flags.confirmation.is_given());
+        let mut plan = None;
+        if question.is_some() || self.skip_retries {
+            plan = Some(operation::plan(session, operation.clone()).await?);
+        }
+        if let Some((plan, question)) = plan.as_ref().zip(question) {
+            let retries = self.plan_retries(session, &reset).await?.in_question();
+            let effect = in_words(&reset, plan);
+            self.flags
+                .ask(plan, &format!("{question} to {}, which {effect}{retries}", target(&reset)))?;
+        }
+
+        // The retries go first. Afterwards, some could be of messages that arrived since the reset.
+        let mut skipped = None;
+        if self.skip_retries {
+            let skip = operation::apply(session, retries_of(&reset)).await;
+            let skip = skip.and_then(|skip| Failure::of(skip.error()).map(|()| skip));
+            let skip =
+                skip.context("the offsets were not reset, but some retries may be skipped")?;
+            skipped = Some(skip.count(Retries, &reset.group));
+        }
+
+        let outcome = match plan {
+            Some(plan) => operation::confirm(session, plan).await,
+            None => operation::apply(session, operation).await,
+        };
+        let outcome = match skipped {
+            Some(count) => {
+                outcome.context(format!("{count} retries were skipped before the reset"))?
+            }
+            None => outcome?,
+        };
+
+        let warning = order_warning(session, &reset, &outcome).await;
+        let retries =
+            RetryCounts { skipped, left: count_left(session, &reset).await, is_plan: false };
+        Ok(retries.add_to(report(&reset, &outcome, warning)))
+    }
+
+    /// Without `--skipRetries`, a failed count is only reported.
+    async fn plan_retries(&self, session: &Session, reset: &ResetOffsets) -> Result<RetryCounts> {
+        if !self.skip_retries {
+            let left = count_left(session, reset).await;
+            return Ok(RetryCounts { skipped: None, left, is_plan: true });
+        }
+
+        let plan = operation::dry_run(session, retries_of(reset)).await?;
+        Failure::of(plan.error())?;
+        let skipped = Some(plan.count(Retries, &reset.group));
+        Ok(RetryCounts { skipped, left: Ok(Left::default()), is_plan: true })
+    }
 }
 
-async fn send(
+async fn order_warning(
     session: &Session,
-    request: &ResetOffsetsRequest,
-) -> Result<ResetOffsetsResponse, Failure> {
-    let mut response =
-        session.call(request.clone(), |mut c, r| async move { c.reset_offsets(r).await }).await?;
-    Failure::of(response.error.take()).map(|()| response)
+    reset: &ResetOffsets,
+    outcome: &Summary,
+) -> Option<String> {
+    outcome.queues().find(|queue| queue.ended > 0)?;
+    let config = consumer_group::find(session, &reset.group.parse().ok()?).await.ok()??;
+
+    config.fifo.then(|| format!("warning: ordered group {} held deliveries; its consumers may process old and replayed messages at the same time. Stop them before a reset to keep the order", reset.group))
 }
 
-/// Without `--skipRetries`, a failed count is only reported.
-async fn preview_retries(retries: &Retries<'_>, options: Options) -> Result<RetryOutcome, Failure> {
-    Ok(if options.skip_retries {
-        let skipped = Some(retries.preview_skip().await?.count);
-        RetryOutcome { skipped, left: Ok(Found::default()) }
-    } else {
-        RetryOutcome { skipped: None, left: retries.estimate().await }
-    })
-}
-
-fn target(request: &ResetOffsetsRequest) -> String {
-    match request.to {
+fn target(reset: &ResetOffsets) -> String {
+    match reset.to {
         Some(To::TimeMs(ms @ 1..)) => format_time_with_zone(ms),
         Some(To::Begin(_) | To::TimeMs(_)) => "the beginning".to_owned(),
         Some(To::Offset(offset)) => format!("offset {offset}"),
@@ -225,49 +221,46 @@ fn target(request: &ResetOffsetsRequest) -> String {
     }
 }
 
-fn in_words(Effect { skipped, replayed }: Effect) -> String {
+fn in_words(reset: &ResetOffsets, summary: &Summary) -> String {
+    let [skipped, replayed] = [Skipped, Replayed].map(|kind| summary.count(kind, &reset.group));
     format!("skips {skipped} unread messages and replays {replayed}")
 }
 
-fn report(
-    request: &ResetOffsetsRequest,
-    queues: &[QueueReset],
-    progress: &[QueueProgress],
-    warning: Option<String>,
-    dry_run: bool,
-) -> Report {
+fn report(reset: &ResetOffsets, summary: &Summary, warning: Option<String>) -> Report {
     let mut rows =
         Rows::new(["broker", "queue", "from", "to", "deliveries ended", "skipped", "replayed"]);
-    let mut json = Vec::new();
-    for queue in queues {
-        let Effect { skipped, replayed } = Effect::of(queue, progress);
+    let mut queues = Vec::new();
+    for queue in summary.queues() {
         rows.push([
             queue.broker_name.clone(),
             queue.queue_id.to_string(),
             queue.from_offset.to_string(),
             queue.to_offset.to_string(),
             queue.ended.to_string(),
-            skipped.to_string(),
-            replayed.to_string(),
+            queue.skipped.to_string(),
+            queue.replayed.to_string(),
         ]);
-        json.push(json!({
-            "broker": queue.broker_name,
-            "queue": queue.queue_id,
-            "from": queue.from_offset,
-            "to": queue.to_offset,
-            "ended": queue.ended,
-            "skipped": skipped,
-            "replayed": replayed,
+        queues.push(json!({
+            "broker": queue.broker_name, "queue": queue.queue_id,
+            "from": queue.from_offset, "to": queue.to_offset,
+            "ended": queue.ended, "skipped": queue.skipped, "replayed": queue.replayed,
         }));
     }
-    let effect = Effect::of_all(queues, progress);
-    let time_ms = if let Some(To::TimeMs(ms)) = request.to { Some(ms) } else { None };
+
+    let time_ms = if let Some(To::TimeMs(ms)) = reset.to { Some(ms) } else { None };
     let json = json!({
-        "group": request.group, "topic": request.topic, "queues": json, "warning": warning,
-        "dry_run": dry_run, "time_ms": time_ms, "skipped": effect.skipped, "replayed": effect.replayed,
+        "group": reset.group, "topic": reset.topic, "queues": queues, "warning": warning,
+        "dry_run": summary.is_plan(), "time_ms": time_ms,
+        "skipped": summary.count(Skipped, &reset.group),
+        "replayed": summary.count(Replayed, &reset.group),
     });
-    let summary = format!("the reset to {} {}", target(request), in_words(effect));
-    let summary =
-        if dry_run { format!("dry run: {summary}; nothing was changed") } else { summary };
-    warning.into_iter().fold(Report::new(json).rows(rows).line(summary), Report::line)
+
+    let mut line = format!("the reset to {} {}", target(reset), in_words(reset, summary));
+    if summary.is_plan() {
+        line = format!("dry run: {line}; nothing was changed");
+    } else if summary.error().is_some() {
+        line = format!("{line}; repeat it with -b for each broker group that is not done");
+    }
+    let report = warning.into_iter().fold(Report::new(json).rows(rows).line(line), Report::line);
+    operation::report(summary, report)
 }

@@ -236,8 +236,5 @@ async fn group_stats(session: &Session, group: &ConsumerGroup) -> Result<Vec<Gro
 async fn list_stats(session: &Session, group: String) -> Result<Vec<GroupStats>, Failure> {
     let request = ListStatsRequest { group, with_groups: true, ..Default::default() };
 
-    let call = session.call(request, |mut c, r| async move { c.list_stats(r).await });
-    let stats = call.await?;
-    Failure::of(stats.error)?;
-    Ok(stats.groups)
+    Ok(session.call(request).await?.groups)
 }

@@ -1,99 +1,44 @@
 //! The retries of classic consumers, which a reset of their topic does not end.
 
-use std::collections::VecDeque;
-
-use proto::admin::{ResetOffsetsRequest, RetryPage, SkipRetriesRequest};
+use proto::admin::{ResetOffsets, SkipRetries, message_count::Kind::Retries, operation::Kind};
+use raftmq_admin::Summary;
 use serde_json::json;
 
 use crate::{
-    admin::{session::Session, ui::progress},
+    admin::{operation::UNASKED_TIME_LIMIT, session::Session},
     failure::Failure,
     output::Report,
 };
 
-/// A search gives up after this many further pages, each of which takes about 2 s.
-const MAX_PAGES: usize = 10_000;
-/// A count that nobody has asked for reads this many further pages, so it delays no reset for long.
-const MAX_UNASKED_PAGES: usize = 2;
+/// The skip of the retries in the topic and the broker groups of a reset.
+pub(super) fn retries_of(reset: &ResetOffsets) -> Kind {
+    let ResetOffsets { group, topic, broker_name, .. } = reset.clone();
+    Kind::SkipRetries(SkipRetries { group, topic, broker_name })
+}
 
-/// The retries that a search has found.
+/// The retries that go on.
 #[derive(Debug, Default)]
-pub(super) struct Found {
-    pub(super) count: u64,
-    /// The search has ended early, so there may be more.
+pub(super) struct Left {
+    count: u64,
+    /// The count has ended early, so there may be more.
     is_partial: bool,
 }
 
-/// The retries of one consumer group in the topic and the broker groups of a reset.
-pub(super) struct Retries<'a> {
-    pub(super) session: &'a Session,
-    pub(super) reset: &'a ResetOffsetsRequest,
-}
-
-impl Retries<'_> {
-    /// Counts them for a few seconds at most.
-    pub(super) async fn estimate(&self) -> Result<Found, Failure> {
-        self.search(true, MAX_UNASKED_PAGES).await
-    }
-
-    /// Counts all that a skip would reach.
-    pub(super) async fn preview_skip(&self) -> Result<Found, Failure> {
-        self.search(true, MAX_PAGES).await
-    }
-
-    pub(super) async fn skip(&self) -> Result<Found, Failure> {
-        self.search(false, MAX_PAGES).await
-    }
-
-    async fn search(&self, dry_run: bool, further_pages: usize) -> Result<Found, Failure> {
-        let request = SkipRetriesRequest {
-            group: self.reset.group.clone(),
-            topic: self.reset.topic.clone(),
-            broker_name: self.reset.broker_name.clone(),
-            dry_run,
-            ..Default::default()
-        };
-
-        let counter =
-            progress::counter(if dry_run { "retries counted" } else { "retries skipped" });
-        let mut found = Found::default();
-        let mut requests = VecDeque::from([request]);
-        for _ in 0..=further_pages {
-            let Some(request) = requests.pop_front() else { break };
-            for page in self.call(request.clone()).await? {
-                found.count += page.waiting + page.due;
-                if page.next.is_some() {
-                    let mut next = request.clone();
-                    next.broker_name = page.broker_name;
-                    next.from = page.next;
-                    requests.push_back(next);
-                }
-            }
-            counter.set_position(found.count);
-        }
-        counter.finish_and_clear();
-
-        found.is_partial = !requests.is_empty();
-        Ok(found)
-    }
-
-    async fn call(&self, request: SkipRetriesRequest) -> Result<Vec<RetryPage>, Failure> {
-        let call = self.session.call(request, |mut c, r| async move { c.skip_retries(r).await });
-        let response = call.await?;
-        Failure::of(response.error)?;
-        Ok(response.pages)
-    }
+pub(super) async fn count_left(session: &Session, reset: &ResetOffsets) -> Result<Left, Failure> {
+    let plan = Box::pin(Summary::dry_run(session, retries_of(reset), UNASKED_TIME_LIMIT)).await?;
+    Failure::of(plan.error())?;
+    Ok(Left { count: plan.count(Retries, &reset.group), is_partial: plan.is_incomplete() })
 }
 
 /// What a reset has done about the retries, or would do.
-pub(super) struct RetryOutcome {
+pub(super) struct RetryCounts {
     /// `None` without `--skipRetries`.
     pub(super) skipped: Option<u64>,
-    /// The retries that go on.
-    pub(super) left: Result<Found, Failure>,
+    pub(super) left: Result<Left, Failure>,
+    pub(super) is_plan: bool,
 }
 
-impl RetryOutcome {
+impl RetryCounts {
     /// The end of the question before a reset.
     pub(super) fn in_question(&self) -> String {
         match (self.skipped, &self.left) {
@@ -105,7 +50,7 @@ impl RetryOutcome {
         }
     }
 
-    pub(super) fn add_to(&self, mut report: Report, dry_run: bool) -> Report {
+    pub(super) fn add_to(&self, mut report: Report) -> Report {
         let left = self.left.as_ref().ok();
         let json = json!({
             "skipped": self.skipped.unwrap_or(0),
@@ -114,7 +59,7 @@ impl RetryOutcome {
         });
 
         if let Some(count) = self.skipped {
-            let verb = if dry_run { "would be" } else { "were" };
+            let verb = if self.is_plan { "would be" } else { "were" };
             report = report.line(format!("{count} retries of classic consumers {verb} skipped"));
         }
         report.field("retries", json).note(self.note())
@@ -144,7 +89,7 @@ impl RetryOutcome {
     }
 }
 
-impl Found {
+impl Left {
     fn in_words(&self) -> String {
         if self.is_partial { format!("at least {}", self.count) } else { self.count.to_string() }
     }

@@ -3,13 +3,12 @@
 
 use anyhow::Result;
 use clap::Args;
-use proto::admin::{GroupStats, ReleaseRolloutRequest, RolloutFilter, RolloutStatus};
+use proto::admin::{GroupStats, GroupTopic, RolloutFilter, RolloutStatus, operation::Kind};
 use proto::{ConsumerGroup, Topic};
 use serde_json::{Value, json};
 
-use super::handovers::with_error;
+use crate::admin::operation::{self, OperationFlags};
 use crate::admin::session::Session;
-use crate::admin::ui::confirmation::Confirmation;
 use crate::output::Report;
 
 #[derive(Debug, Args)]
@@ -19,27 +18,27 @@ pub(crate) struct Release {
     #[arg(short = 'g', long = "groupName")]
     group: ConsumerGroup,
     #[command(flatten)]
-    confirmation: Confirmation,
+    flags: OperationFlags,
 }
 
 impl Release {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let Self { topic, group, confirmation } = self;
-        confirmation.get(&format!(
+        let Self { topic, group, flags } = self;
+        let names = GroupTopic { group: group.to_string(), topic: topic.to_string() };
+        let question = format!(
             "let each member of {group} skip the messages of {topic} that only others want"
-        ))?;
+        );
+        let summary = flags.run(session, Kind::ReleaseRollout(names), |_| Some(question)).await?;
 
-        let request = ReleaseRolloutRequest { topic: topic.to_string(), group: group.to_string() };
-        let response =
-            session.call(request, |mut c, r| async move { c.release_rollout(r).await }).await?;
-
-        let brokers = response.broker_names;
+        let brokers = summary.brokers();
         let line = if brokers.is_empty() {
             format!("nothing was released: {group} has no ordered rollout in {topic}")
+        } else if summary.is_plan() {
+            format!("dry run: {group} would no longer wait in {topic} on {}", brokers.join(", "))
         } else {
             format!("{group} no longer waits in {topic} on {}", brokers.join(", "))
         };
-        with_error(Report::new(json!({ "released": brokers })).line(line), response.error)
+        Ok(operation::report(&summary, Report::new(json!({ "released": brokers })).line(line)))
     }
 }
 

@@ -13,9 +13,10 @@ use proto::{
 use serde_json::json;
 
 use super::{
-    query::{DEFAULT_LIMIT, INCOMPLETE, ReadOptions, TimeRange, details, query_with_cause},
+    query::{self, DEFAULT_LIMIT, INCOMPLETE, ReadOptions, TimeRange, details},
     tier_search::Found,
     timeline::{MAX_CONCURRENT_QUERIES, Timelines},
+    waiting::Waiting,
 };
 use crate::{
     admin::{session::Session, topics::lookup},
@@ -58,16 +59,21 @@ impl ById {
             None => lookup::names(session).await?,
         };
         let mut search = self.search(session, &topics).await;
+        let mut waiting = Waiting::default();
+        if search.messages.is_empty() && search.failures.is_empty() && !self.read_options.applied {
+            waiting = Waiting::find(session, &topics, self.request("").by).await;
+        }
         let mut timelines = self.timelines(session, topics, &search).await;
 
         // A message that is not stored may still have a trace: a rolled back one, for example.
         let mut report = if search.messages.is_empty() {
             let may_have_gaps = timelines.may_have_gaps();
-            if !timelines.keep_histories() {
+            if !timelines.keep_histories() && waiting.is_empty() {
                 return Err(self.not_found(&mut search, may_have_gaps).into());
             }
             let report = Report::new(json!({ "messages": [] }));
-            if search.failures.is_empty() { report.line(self.absence(&search)) } else { report }
+            let is_absent = search.failures.is_empty() && waiting.is_empty();
+            if is_absent { report.line(self.absence(&search)) } else { waiting.add_to(report) }
         } else {
             details(session, &search.messages).await?
         };
@@ -93,7 +99,7 @@ impl ById {
 
         let mut results = Vec::new();
         for chunk in topics.chunks(MAX_CONCURRENT_QUERIES) {
-            let queries = chunk.iter().map(|topic| query_with_cause(session, self.request(topic)));
+            let queries = chunk.iter().map(|topic| query::search(session, self.request(topic)));
             for (topic, response) in chunk.iter().zip(join_all(queries).await) {
                 match Found::of(response) {
                     Ok(found) => results.push((topic, found)),

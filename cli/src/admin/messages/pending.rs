@@ -24,7 +24,7 @@ pub(super) async fn read(
     while messages.len() < count {
         request.transaction_ids = ids.iter().take(BATCH).cloned().collect();
         request.timers = timers.iter().take(BATCH).copied().collect();
-        let call = session.call(request.clone(), |mut c, r| async move { c.read_pending(r).await });
+        let call = session.partial(request.clone());
         let read = call.await;
         match read.and_then(|read| Failure::of(read.error).map(|()| read.messages)) {
             Ok(read) if read.is_empty() => break,

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::{ArgAction, Args};
+use proto::admin::Selection;
 use proto::{
     BrokerName, TagFilter, Topic,
     admin::{
@@ -15,9 +16,11 @@ use serde_json::{Value, json};
 use super::{
     body,
     scan::{Scan, parse_sql},
+    selection::Filters,
     tail::{Tail, TailFlags},
     tier_search::Found,
     tracks,
+    waiting::Waiting,
 };
 use crate::{
     admin::{
@@ -116,7 +119,7 @@ impl ByOffset {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct TimeRange {
+pub(crate) struct TimeRange {
     /// Stored at this time or later, such as now, -1h, 2026-01-02 or a time that mqadmin printed.
     #[arg(short = 'b', long = "beginTimestamp")]
     begin: Option<TimeArg>,
@@ -128,6 +131,11 @@ pub(super) struct TimeRange {
 impl TimeRange {
     pub(super) fn is_given(&self) -> bool {
         self.begin.or(self.end).is_some()
+    }
+
+    pub(crate) fn selection(&self, filters: &Filters) -> Selection {
+        let [begin, end] = [self.begin, self.end].map(|time| time.map(|time| time.timestamp().0));
+        filters.between(begin, end)
     }
 
     pub(super) fn request(&self) -> QueryMessagesRequest {
@@ -177,7 +185,7 @@ pub(crate) struct ByKey {
 impl ByKey {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let request = self.range.request(&self.topic, By::Key(self.key));
-        let mut found = Found::of(query_with_cause(session, request.clone()).await)?;
+        let mut found = Found::of(search(session, request.clone()).await)?;
         found.complete(session, &request, request.max.max(1) as usize).await;
         let Found { response, problem } = found;
         let advice = if response.messages.len() < request.max as usize {
@@ -185,7 +193,11 @@ impl ByKey {
         } else {
             RAISE_LIMIT
         };
-        let report = list(&response, false, advice);
+        let mut report = list(&response, false, advice);
+        if response.messages.is_empty() && problem.is_none() && !self.range.read_options.applied {
+            report = Waiting::find(session, &[request.topic], request.by).await.add_to(report);
+        }
+
         match problem {
             Some(why) if response.messages.is_empty() => Err(Failure::NotDone(why).into()),
             Some(why) => Ok(report.line(format!("the topic was not fully searched: {why}"))),
@@ -343,9 +355,18 @@ pub(super) async fn query_with_cause(
     session: &Session,
     request: QueryMessagesRequest,
 ) -> Result<QueryMessagesResponse, CausedFailure> {
-    let response =
-        session.call(request, |mut c, r| async move { c.query_messages(r).await }).await?;
+    let response = session.partial(request).await?;
     CausedFailure::of(response.error.clone())?;
+    Ok(response)
+}
+
+/// Like [`query_with_cause`], but with a match it leaves the error of other broker groups in it.
+pub(super) async fn search(
+    session: &Session,
+    request: QueryMessagesRequest,
+) -> Result<QueryMessagesResponse, CausedFailure> {
+    let response = session.partial(request).await?;
+    CausedFailure::of(response.error.clone().filter(|_| response.messages.is_empty()))?;
     Ok(response)
 }
 

@@ -1,20 +1,39 @@
 //! resendMessage.
 
+use std::num::NonZeroU32;
+
 use anyhow::{Result, bail, ensure};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use proto::{
     BrokerName, ConsumerGroup, Topic,
     admin::{
-        QueryMessagesRequest, QueuePlace, ResendDeadLettersRequest, ResendMessageRequest,
-        StoredMessage, query_messages_request::By,
+        DeadLetterPlace, QueryMessagesRequest, QueuePlace, ResendDeadLetters, ResendMessage,
+        StoredMessage, message_count::Kind::Resent, operation::Kind, query_messages_request::By,
     },
 };
+use raftmq_admin::Summary;
 use serde_json::json;
 
-use super::{query::query_with_cause, scan::dead_letter_topic, tier_search::Found};
-use crate::{admin::session::Session, failure::Failure, output::Report};
+use super::{
+    query::query_with_cause, scan::dead_letter_topic, selection::Filters, tier_search::Found,
+};
+use crate::{
+    admin::{
+        operation::{self, OperationFlags},
+        session::Session,
+        ui::time::TimeArg,
+    },
+    failure::Failure,
+    output::Report,
+};
 
 #[derive(Debug, Args)]
+#[command(
+    group = ArgGroup::new("selection")
+        .args(["begin", "end", "tags", "key", "sql"])
+        .multiple(true)
+        .conflicts_with_all(["id", "offset"])
+)]
 pub(crate) struct Resend {
     /// The consumer group that gets it; no other does.
     #[arg(short = 'g', long = "groupName")]
@@ -23,7 +42,7 @@ pub(crate) struct Resend {
     #[arg(short = 't', long = "topic")]
     topic: Topic,
     /// The message's id.
-    #[arg(short = 'i', long = "msgId", required_unless_present = "offset")]
+    #[arg(short = 'i', long = "msgId", required_unless_present_any = ["offset", "selection"])]
     id: Option<String>,
     /// In place of the id: its broker, with -q and -o.
     #[arg(short = 'b', long = "brokerName", requires = "offset")]
@@ -34,47 +53,93 @@ pub(crate) struct Resend {
     /// Its offset.
     #[arg(short = 'o', long = "offset", requires_all = ["broker", "queue"], conflicts_with = "id")]
     offset: Option<u64>,
+    /// In place of one message: all that were stored at this time or later, such as -1h.
+    #[arg(long = "beginTimestamp", allow_hyphen_values = true)]
+    begin: Option<TimeArg>,
+    /// All that were stored before this time.
+    #[arg(short = 'e', long = "endTimestamp", allow_hyphen_values = true)]
+    end: Option<TimeArg>,
+    #[command(flatten)]
+    filters: Filters,
+    /// At most this many messages a second [default: no limit].
+    #[arg(long, requires = "selection")]
+    rate: Option<NonZeroU32>,
+    #[command(flatten)]
+    flags: OperationFlags,
 }
 
 impl Resend {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let Self { group, topic, .. } = &self;
-        let stored = self.find(session).await?;
-        let error = if topic.is_dead_letters() {
-            ensure!(*topic == dead_letter_topic(group), "{topic} has no dead letters of {group}");
-            let mut request =
-                ResendDeadLettersRequest { group: group.to_string(), ..Default::default() };
-            request.broker_name.clone_from(&stored.broker_name);
-            request.offsets = vec![stored.offset];
-            let call =
-                session.call(request, |mut c, r| async move { c.resend_dead_letters(r).await });
-            let resent = call.await?;
-            let why = "the dead letter was resent before, or its topic was deleted";
-            ensure!(resent.count > 0 || resent.error.is_some(), Failure::Rejected(why.into()));
-            resent.error
+        if self.id.is_some() || self.offset.is_some() {
+            self.resend_one(session).await
         } else {
-            let mut request = ResendMessageRequest {
-                group: group.to_string(),
-                topic: topic.to_string(),
-                ..Default::default()
-            };
-            request.broker_name.clone_from(&stored.broker_name);
-            request.queue_id = stored.queue_id;
-            request.offset = stored.offset;
-            session.call(request, |mut c, r| async move { c.resend_message(r).await }).await?.error
+            self.resend_matches(session).await
+        }
+    }
+
+    async fn resend_one(&self, session: &Session) -> Result<Report> {
+        let Self { group, topic, .. } = self;
+        let StoredMessage { broker_name, queue_id, offset, message, .. } =
+            self.find(session).await?;
+
+        let resend = if topic.is_dead_letters() {
+            ensure!(*topic == dead_letter_topic(group), "{topic} has no dead letters of {group}");
+            let letters = vec![DeadLetterPlace { broker_name: broker_name.clone(), offset }];
+            Kind::ResendDeadLetters(ResendDeadLetters { group: group.to_string(), letters })
+        } else {
+            let broker_name = broker_name.clone();
+            Kind::ResendMessage(ResendMessage { broker_name, queue_id, offset, ..self.request() })
         };
-        Failure::of(error)?;
-        let id = stored
-            .message
-            .and_then(|message| message.system_properties)
-            .unwrap_or_default()
-            .message_id;
-        let line = format!("message {id} resent to {group}");
+        let summary = self.flags.run_unasked(session, resend).await?;
+        if summary.effects().is_empty() {
+            let why = operation::staying_note(&summary);
+            bail!(Failure::Rejected(
+                why.unwrap_or_else(|| "the dead letter was resent before".into())
+            ));
+        }
+
+        let id =
+            message.and_then(|message| message.system_properties).unwrap_or_default().message_id;
+        let line = if summary.is_plan() {
+            format!("dry run: would resend message {id} to {group}")
+        } else {
+            format!("message {id} resent to {group}")
+        };
         let json = json!({
-            "group": group.as_str(), "topic": topic.as_str(), "id": id, "broker": stored.broker_name,
-            "queue": stored.queue_id, "offset": stored.offset,
+            "group": group.as_str(), "topic": topic.as_str(), "id": id, "broker": broker_name,
+            "queue": queue_id, "offset": offset,
         });
         Ok(Report::new(json).line(line))
+    }
+
+    async fn resend_matches(&self, session: &Session) -> Result<Report> {
+        let Self { group, topic, .. } = self;
+        ensure!(!topic.is_dead_letters(), "dlqRedrive resends a selection of dead letters");
+
+        let [begin, end] = [self.begin, self.end].map(|time| time.map(|time| time.timestamp().0));
+        let resend = Kind::ResendMessage(ResendMessage {
+            selection: Some(self.filters.between(begin, end)),
+            rate: self.rate.map_or(0, NonZeroU32::get),
+            ..self.request()
+        });
+        let in_words = |summary: &Summary| {
+            format!("{} messages of {topic} to {group}", summary.count(Resent, group.as_str()))
+        };
+        let ask = |plan: &Summary| Some(format!("resend {}", in_words(plan)));
+        let summary = self.flags.run(session, resend, ask).await?;
+
+        let verb = if summary.is_plan() { "dry run: would resend" } else { "resent" };
+        let json = json!({
+            "group": group.as_str(), "topic": topic.as_str(), "dry_run": summary.is_plan(),
+            "count": summary.count(Resent, group.as_str()),
+        });
+        let report = Report::new(json).line(format!("{verb} {}", in_words(&summary)));
+        Ok(operation::report(&summary, report))
+    }
+
+    fn request(&self) -> ResendMessage {
+        let group = self.group.to_string();
+        ResendMessage { group, topic: self.topic.to_string(), ..Default::default() }
     }
 
     async fn find(&self, session: &Session) -> Result<StoredMessage> {

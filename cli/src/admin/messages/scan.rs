@@ -124,8 +124,7 @@ async fn page_with_cause(
     session: &Session,
     request: ScanMessagesRequest,
 ) -> Result<ScanMessagesResponse, CausedFailure> {
-    let call = session.call(request, |mut c, r| async move { c.scan_messages(r).await });
-    let mut page = call.await?;
+    let mut page = session.partial(request).await?;
     CausedFailure::of(page.error.take()).map(|()| page)
 }
 

@@ -22,7 +22,10 @@ impl Found {
         result: Result<QueryMessagesResponse, CausedFailure>,
     ) -> Result<Self, Failure> {
         match result {
-            Ok(response) => Ok(Self { response, problem: None }),
+            Ok(mut response) => {
+                let problem = response.error.take().map(|error| error.message);
+                Ok(Self { response, problem })
+            }
             Err(caused) if caused.is_not_done(Cause::TieredStorage) => {
                 let response = QueryMessagesResponse { truncated: true, ..Default::default() };
                 Ok(Self { response, problem: Some(caused.failure.reason().to_owned()) })
@@ -56,13 +59,13 @@ impl Found {
             };
             let mut matches = 0;
             loop {
-                let call =
-                    session.call(request.clone(), |mut c, r| async move { c.search_tier(r).await });
+                let call = session.partial(request.clone());
                 let page =
                     call.await.and_then(|mut page| Failure::of(page.error.take()).map(|()| page));
                 let page = match page {
                     Ok(page) => page,
-                    Err(Failure::Rejected(why) | Failure::NotDone(why) | Failure::Unknown(why)) => {
+                    Err(failure) => {
+                        let why = failure.reason().to_owned();
                         self.problem = Some(why);
                         break;
                     }

@@ -119,12 +119,7 @@ pub(super) async fn query(
     session: &Session,
     request: QueryTracesRequest,
 ) -> Result<QueryTracesResponse, Failure> {
-    let call = session
-        .call(request, |mut client, request| async move { client.query_traces(request).await });
-    let mut response = call.await?;
-
-    Failure::of(response.error.take())?;
-    Ok(response)
+    session.call(request).await
 }
 
 fn is_shown(timeline: &QueryTracesResponse) -> bool {

@@ -6,10 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use proto::{
     BrokerName, Topic,
-    admin::{
-        ListTimersRequest, ListTimersResponse, PendingMessage, ReadPendingRequest, Timer,
-        TimerPlace,
-    },
+    admin::{ListTimersRequest, PendingMessage, ReadPendingRequest, Timer, TimerPlace},
 };
 use serde_json::{Value, json};
 
@@ -49,7 +46,11 @@ impl List {
             max: self.max,
             ..Default::default()
         };
-        let first = page(session, all.clone()).await?;
+        let first = session.partial(all.clone()).await?;
+        if first.stretches.is_empty() {
+            Failure::of(first.error.clone())?;
+        }
+
         let waiting = first.stretches.iter().map(|stretch| stretch.waiting).sum::<u64>();
         let mut found = Vec::new();
         let mut more = false;
@@ -66,7 +67,7 @@ impl List {
                     ..all.clone()
                 };
                 next = None;
-                let page = page(session, rest).await?;
+                let page = session.call(rest).await?;
                 for stretch in page.stretches {
                     timers.extend(stretch.timers);
                     next = stretch.next;
@@ -79,7 +80,7 @@ impl List {
         more |= found.len() > self.max as usize;
         found.truncate(self.max as usize);
         let messages = self.read(session, &found).await;
-        Ok(report(waiting, &found, &messages, more))
+        Ok(report(waiting, &found, &messages, more).beside(first.error))
     }
 
     /// The messages of the timers, by broker and timer number.
@@ -103,12 +104,6 @@ impl List {
         }
         messages
     }
-}
-
-async fn page(session: &Session, request: ListTimersRequest) -> Result<ListTimersResponse> {
-    let response = session.call(request, |mut c, r| async move { c.list_timers(r).await }).await?;
-    Failure::of(response.error.clone())?;
-    Ok(response)
 }
 
 fn report(waiting: u64, found: &[(BrokerName, Timer)], messages: &Messages, more: bool) -> Report {

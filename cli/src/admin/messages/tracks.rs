@@ -39,9 +39,8 @@ pub(super) async fn read(
         offset,
     };
     let request = TrackMessageRequest { topic, broker_name, queue_id, offset };
-    let found = session.call(request, |mut c, r| async move { c.track_message(r).await }).await?;
-    Failure::of(found.error)?;
-    let retries = session.call(retries, |mut c, r| async move { c.track_retries(r).await });
+    let found = session.call(request).await?;
+    let retries = session.partial(retries);
     let retries = retries.await?;
     Failure::of(retries.error)?;
 
@@ -73,7 +72,7 @@ impl Track {
         let Some(retry) = retries.iter().find(|retry| retry.group == track.group) else {
             let passage = trace::passage(timeline, &track.group).filter(|_| is_passed(&track));
             let state = match (passage, track.state()) {
-                (Some(Passage::Skipped), _) => "SKIPPED",
+                (Some(Passage::Skipped), _) | (None, State::Skipped) => "SKIPPED",
                 (Some(Passage::Filtered), _) | (None, State::Filtered) => "CONSUMED_BUT_FILTERED",
                 (Some(Passage::Delivered), _) | (None, State::Consumed) => "CONSUMED",
                 (None, State::InFlight) => "IN_FLIGHT",

@@ -91,8 +91,7 @@ pub(super) async fn list(
     session: &Session,
     request: ListTransactionsRequest,
 ) -> Result<Vec<Transaction>, Failure> {
-    let response =
-        session.call(request, |mut c, r| async move { c.list_transactions(r).await }).await?;
+    let response = session.partial(request).await?;
     Failure::of(response.error).map(|()| response.transactions)
 }
 
@@ -170,9 +169,7 @@ impl Resolve {
         let transaction_id = self.id.clone();
         let commit = self.commit;
         let request = ResolveTransactionRequest { transaction_id, commit };
-        let response =
-            session.call(request, |mut c, r| async move { c.resolve_transaction(r).await }).await?;
-        Failure::of(response.error)?;
+        session.call(request).await?;
         let ended = if commit { "committed" } else { "rolled back" };
         let json = json!({ "transaction_id": self.id, "ended": ended });
         Ok(Report::new(json).line(format!("{ended}: transaction {}{content}", self.id)))

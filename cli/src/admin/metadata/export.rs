@@ -86,7 +86,7 @@ async fn add_host_settings(session: &Session, all: &mut Value) -> Result<()> {
 /// Adds the lite and priority attributes to the topics and groups that have any.
 async fn add_attributes(session: &Session, all: &mut Value) -> Result<()> {
     let request = ListAttributesRequest::default();
-    let listed = session.call(request, |mut c, r| async move { c.list_attributes(r).await });
+    let listed = session.partial(request);
     let listed = listed.await?;
     Failure::of(listed.error)?;
 

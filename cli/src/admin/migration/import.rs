@@ -129,8 +129,7 @@ impl Topic<'_> {
                     broker_name: host.broker_name.clone(),
                     subscriptions: chunk.to_vec(),
                 };
-                let add =
-                    session.call(request, |mut c, r| async move { c.add_subscriptions(r).await });
+                let add = session.partial(request);
                 Failure::of(add.await?.error)?;
             }
         }

@@ -121,9 +121,7 @@ impl<'a> NewCluster<'a> {
     pub(super) async fn read(session: &'a Session) -> Result<Self> {
         let mut topics = BTreeMap::<_, Vec<_>>::new();
         let request = ListQueueConfigsRequest { with_subscriptions: true, ..Default::default() };
-        let response =
-            session.call(request, |mut c, r| async move { c.list_queue_configs(r).await }).await?;
-        Failure::of(response.error)?;
+        let response = session.call(request).await?;
         for host in response.queues {
             topics.entry(host.topic.clone()).or_default().push(host);
         }
@@ -180,9 +178,7 @@ impl<'a> NewCluster<'a> {
         topic: &str,
     ) -> Result<BTreeMap<(String, u32), u64>> {
         let request = GroupProgressRequest { group: group.to_owned(), topic: topic.to_owned() };
-        let response =
-            self.session.call(request, |mut c, r| async move { c.group_progress(r).await }).await?;
-        Failure::of(response.error)?;
+        let response = self.session.call(request).await?;
         let queues = response.queues.into_iter();
         Ok(queues
             .map(|queue| ((queue.broker_name, queue.queue_id), queue.committed_offset))

@@ -72,10 +72,7 @@ impl Balance {
 
 async fn transfer(session: &Session, wanted: &PlannedTransfer) -> Result<u64, Failure> {
     let request = TransferLeaderRequest { broker_name: wanted.broker.clone(), node_id: wanted.to };
-    let response =
-        session.call(request, |mut c, r| async move { c.transfer_leader(r).await }).await?;
-    Failure::of(response.error)?;
-    Ok(response.leader_id)
+    Ok(session.call(request).await?.leader_id)
 }
 
 /// Plans transfers until no host leads two groups more than another host that could lead one of

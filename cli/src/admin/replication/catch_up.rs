@@ -45,7 +45,7 @@ impl<'a> CatchUp<'a> {
                     Some(peer)
                 }
                 Err(failure @ Failure::Rejected(_)) => bail!(failure),
-                Err(Failure::NotDone(_) | Failure::Unknown(_)) => None,
+                Err(Failure::NotDone(_) | Failure::Unknown(_) | Failure::Partial(_)) => None,
             };
             if let Some(peer) = &seen {
                 if peer.connected && peer.eta_ms == Some(0) {

@@ -279,9 +279,7 @@ async fn apply(
 ) -> Result<ChangeMembershipResponse, Failure> {
     let broker_name = broker.to_string();
     let request = ChangeMembershipRequest { broker_name, change: Some(change) };
-    let response =
-        session.call(request, |mut c, r| async move { c.change_membership(r).await }).await?;
-    Failure::of(response.error.clone())?;
+    let response = session.call(request).await?;
     Ok(response)
 }
 
@@ -300,7 +298,7 @@ async fn apply_when_caught_up(
             Ok(changed) => return Ok(changed),
             Err(failure @ Failure::Rejected(_)) => return Err(failure.into()),
             Err(failure) if Instant::now() >= deadline => return Err(failure.into()),
-            Err(Failure::NotDone(_) | Failure::Unknown(_)) => sleep(RETRY_DELAY).await,
+            Err(_) => sleep(RETRY_DELAY).await,
         }
     }
 }

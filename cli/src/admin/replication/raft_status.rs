@@ -183,8 +183,7 @@ pub(crate) async fn fetch(
     broker: &BrokerName,
 ) -> Result<RaftStatusResponse, Failure> {
     let request = RaftStatusRequest { broker_name: broker.to_string() };
-    let response = session.call(request, |mut c, r| async move { c.raft_status(r).await }).await?;
-    Failure::of(response.error.clone())?;
+    let response = session.call(request).await?;
     Ok(response)
 }
 

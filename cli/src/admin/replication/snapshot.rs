@@ -39,9 +39,7 @@ impl SnapshotNow {
             let node_id = node.node_id;
             let request = MakeSnapshotRequest { broker_name, node_id };
             let node_session = node.session(session).await?;
-            let response = node_session
-                .call_long(request, |mut c, r| async move { c.make_snapshot(r).await })
-                .await?;
+            let response = node_session.partial_long(request).await?;
             spinner.finish_and_clear();
             Failure::of(response.error)?;
             rows.push([

@@ -11,11 +11,12 @@ use proto::{
         change_user_request::Change, users_client::UsersClient,
     },
 };
+use raftmq_admin::MAX_RESPONSE_BYTES;
 use serde_json::{Value, json};
 use tonic::{Code, Response, transport::Channel};
 
 use crate::{
-    admin::session::{MAX_RESPONSE_BYTES, Session, resolve},
+    admin::session::{Session, resolve},
     failure::{CausedFailure, Failure},
     output::{Report, Rows},
     text_file,
@@ -77,28 +78,22 @@ impl Users {
             return Err(Failure::Rejected(why.to_owned()).into());
         }
 
-        let request = ChangeUserRequest { name: name.to_owned(), change: Some(change) };
-        let call = self.0.call_service(request, |channel, request| async move {
-            users_client(channel).change_user(request).await
-        });
-        let response = call.await?;
+        let request =
+            ChangeUserRequest { name: name.to_owned(), change: Some(change), dry_run: false };
+        let response = self.0.partial(request).await?;
         CausedFailure::of(response.error)?;
         Ok(!response.unchanged)
     }
 
     /// The user of this name; with an empty name, all.
     pub(crate) async fn list(&self, name: &str) -> Result<Vec<(String, Account)>, Failure> {
-        let request = ListUsersRequest { name: name.to_owned() };
-        let call = self.0.call_service(request, |channel, request| async move {
-            users_client(channel).list_users(request).await
-        });
-        accounts(call.await?)
+        accounts(self.0.partial(ListUsersRequest { name: name.to_owned() }).await?)
     }
 
     /// All users, or none if `auth.mode` is off, which the service reports as a failed precondition.
     pub(crate) async fn list_if_any(&self) -> Result<Vec<(String, Account)>, Failure> {
         let call =
-            self.0.call_service(ListUsersRequest::default(), |channel, request| async move {
+            self.0.read_service(ListUsersRequest::default(), |channel, request| async move {
                 match users_client(channel).list_users(request).await {
                     Err(status) if status.code() == Code::FailedPrecondition => {
                         Ok(Response::new(ListUsersResponse::default()))

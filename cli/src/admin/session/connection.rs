@@ -4,13 +4,13 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Result, bail};
 use proto::{
-    admin::{ClusterStatusRequest, GroupStatus, admin_client::AdminClient},
+    admin::{self, ClusterStatusRequest, GroupStatus, admin_client::AdminClient},
     scope::Scope,
 };
+use raftmq_admin::{Call, Client, Effect};
 use tonic::{Request, Response, Status, transport::Channel};
 
 use super::{
-    effects::{CallRequest, CallResponse, Effect},
     failover::{AccessPoints, Attempts, Connection},
     operator::{CALL_TIMEOUT, Operator},
 };
@@ -18,13 +18,6 @@ use crate::{failure::Failure, security::SecurityArgs};
 
 /// Timeout of a call whose duration depends on the node's disk.
 const LONG_CALL_TIMEOUT: Duration = Duration::from_mins(10);
-
-/// The largest response: one page of messages from each of many brokers.
-pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
-
-fn admin_client(channel: Channel) -> AdminClient<Channel> {
-    AdminClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
-}
 
 /// A connection to one of the access points. Its calls fail over to the others.
 #[derive(Clone)]
@@ -86,97 +79,71 @@ impl Session {
         Ok(session)
     }
 
-    /// Makes an admin call with the ordinary timeout.
-    pub(crate) async fn call<Q, A, F>(
-        &self,
-        request: Q,
-        rpc: impl Fn(AdminClient<Channel>, Request<Q>) -> F,
-    ) -> Result<A, Failure>
-    where
-        Q: CallRequest,
-        A: CallResponse,
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
-        self.call_with_timeout(CALL_TIMEOUT, request, move |channel, request| {
-            rpc(admin_client(channel), request)
-        })
-        .await
+    /// The response, unless any part of the call has failed.
+    pub(crate) async fn call<R: Call>(&self, request: R) -> Result<R::Response, Failure> {
+        let mut response = self.partial(request).await?;
+        Failure::of(R::error_of(&mut response).take()).map(|()| response)
     }
 
-    /// Makes an admin call with the long timeout.
-    pub(crate) async fn call_long<Q, A, F>(
-        &self,
-        request: Q,
-        rpc: impl Fn(AdminClient<Channel>, Request<Q>) -> F,
-    ) -> Result<A, Failure>
-    where
-        Q: CallRequest,
-        A: CallResponse,
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
-        self.call_with_timeout(LONG_CALL_TIMEOUT, request, move |channel, request| {
-            rpc(admin_client(channel), request)
-        })
-        .await
+    /// The response, with the error of any broker group left in it.
+    pub(crate) async fn partial<R: Call>(&self, request: R) -> Result<R::Response, Failure> {
+        self.call_within(CALL_TIMEOUT, request).await
     }
 
-    /// Makes a call to another service of the access point.
-    pub(crate) async fn call_service<Q, A, F>(
+    /// Like [`Self::partial`], with the long timeout.
+    pub(crate) async fn partial_long<R: Call>(&self, request: R) -> Result<R::Response, Failure> {
+        self.call_within(LONG_CALL_TIMEOUT, request).await
+    }
+
+    /// Reads from another service of the access point.
+    pub(crate) async fn read_service<Q: Clone, A, F>(
         &self,
         request: Q,
         rpc: impl Fn(Channel, Request<Q>) -> F,
     ) -> Result<A, Failure>
     where
-        Q: CallRequest,
-        A: CallResponse,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        self.call_with_timeout(CALL_TIMEOUT, request, rpc).await
+        let mut attempts = Attempts::new(&self.access_points, Effect::Read);
+        Box::pin(self.call_with_failover(&mut attempts, CALL_TIMEOUT, request, rpc)).await
     }
 
-    async fn call_with_timeout<Q, A, F>(
+    async fn call_within<R: Call>(
         &self,
         timeout: Duration,
-        request: Q,
-        rpc: impl Fn(Channel, Request<Q>) -> F,
-    ) -> Result<A, Failure>
-    where
-        Q: CallRequest,
-        A: CallResponse,
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
+        request: R,
+    ) -> Result<R::Response, Failure> {
         // A change that is sent to a frozen access point may be applied whenever that resumes.
         if request.effect() != Effect::Read {
             Box::pin(self.find_responding()).await?;
         }
-        Box::pin(self.call_with_failover(timeout, request, rpc)).await
+
+        let mut attempts = Attempts::new(&self.access_points, request.effect());
+        let call = self.call_with_failover(&mut attempts, timeout, request, R::remote);
+        let mut response = Box::pin(call).await?;
+        if let Some(error) = R::error_of(&mut response) {
+            attempts.correct(error);
+        }
+        Ok(response)
     }
 
-    async fn call_with_failover<Q, A, F>(
+    async fn call_with_failover<Q: Clone, A, F>(
         &self,
+        attempts: &mut Attempts<'_>,
         timeout: Duration,
         request: Q,
         rpc: impl Fn(Channel, Request<Q>) -> F,
     ) -> Result<A, Failure>
     where
-        Q: CallRequest,
-        A: CallResponse,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let mut attempts = Attempts::new(&self.access_points, request.effect());
         loop {
             let mut signed = self.operator.request_without_timeout(request.clone());
             signed.set_timeout(timeout);
             self.scope.write(signed.metadata_mut());
 
             let status = match rpc(attempts.channel(), signed).await {
-                Ok(response) => {
-                    let mut response = response.into_inner();
-                    if let Some(error) = response.error_mut() {
-                        attempts.correct(error);
-                    }
-                    return Ok(response);
-                }
+                Ok(response) => return Ok(response.into_inner()),
                 Err(status) => status,
             };
             Box::pin(attempts.fail_over(&status)).await?;
@@ -189,11 +156,9 @@ impl Session {
             return Ok(());
         }
 
-        let probe = self.call_with_failover(
-            CALL_TIMEOUT,
-            ClusterStatusRequest {},
-            |channel, request| async move { admin_client(channel).cluster_status(request).await },
-        );
+        let probe = self.read_service(ClusterStatusRequest {}, |channel, request| async move {
+            AdminClient::new(channel).cluster_status(request).await
+        });
         match probe.await {
             // A refusal is a response too.
             Ok(_) | Err(Failure::Rejected(_)) => Ok(()),
@@ -202,10 +167,7 @@ impl Session {
     }
 
     pub(crate) async fn broker_groups(&self) -> Result<Vec<GroupStatus>, Failure> {
-        let response = self
-            .call(ClusterStatusRequest {}, |mut c, r| async move { c.cluster_status(r).await })
-            .await?;
-        Failure::of(response.error)?;
+        let response = self.call(ClusterStatusRequest {}).await?;
         let wanted = |group: &GroupStatus| {
             self.scope.cluster.as_ref().is_none_or(|name| group.cluster == *name)
         };
@@ -231,5 +193,11 @@ impl Session {
             )));
         }
         Ok(names)
+    }
+}
+
+impl Client for Session {
+    async fn send<R: Call>(&self, request: R) -> Result<R::Response, admin::Error> {
+        self.partial(request).await.map_err(Failure::into_error)
     }
 }

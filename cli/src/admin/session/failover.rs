@@ -6,9 +6,9 @@
 use anyhow::Result;
 use parking_lot::Mutex;
 use proto::admin::{self, error::Fate};
+use raftmq_admin::Effect;
 use tonic::{Status, transport::Channel};
 
-use super::effects::Effect;
 use crate::{
     connect::{self, Connector},
     failure::Failure,
@@ -121,6 +121,7 @@ impl<'a> Attempts<'a> {
             }
             rejected @ Failure::Rejected(_) => return Err(rejected),
             Failure::NotDone(reason) => self.reasons.push(reason),
+            partial @ Failure::Partial(_) => return Err(partial),
             Failure::Unknown(reason) => {
                 self.reasons.push(reason);
                 self.is_in_doubt = self.effect != Effect::Read;

@@ -15,10 +15,7 @@ pub(crate) async fn lagging(session: &Session, with_groups: bool) -> Result<Vec<
         ..Default::default()
     };
 
-    let call = session.call(request, |mut c, r| async move { c.list_specs(r).await });
-    let listed = call.await?;
-    Failure::of(listed.error)?;
-    Ok(listed.lagging)
+    Ok(session.call(request).await?.lagging)
 }
 
 #[derive(Clone)]

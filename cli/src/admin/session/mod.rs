@@ -2,7 +2,6 @@
 
 pub(super) mod change;
 mod connection;
-mod effects;
 mod failover;
 pub(super) mod leftovers;
 pub(super) mod nodes;
@@ -11,4 +10,4 @@ pub(super) mod resolve;
 pub(super) mod retry;
 pub(super) mod specs;
 
-pub(super) use connection::{MAX_RESPONSE_BYTES, Session};
+pub(super) use connection::Session;

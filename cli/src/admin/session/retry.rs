@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use proto::admin::error::Fate;
+
 use crate::failure::Failure;
 
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -17,9 +19,7 @@ where
     let mut is_unknown = false;
     loop {
         match call().await {
-            Err(failure @ (Failure::NotDone(_) | Failure::Unknown(_)))
-                if Instant::now() < until =>
-            {
+            Err(failure) if failure.fate() != Fate::Rejected && Instant::now() < until => {
                 is_unknown |= matches!(failure, Failure::Unknown(_));
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }

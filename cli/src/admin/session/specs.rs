@@ -23,9 +23,7 @@ impl Specs {
     /// Fails unless every broker group responds.
     pub(crate) async fn read(session: &Session) -> Result<Self, Failure> {
         let request = ListSpecsRequest { all_topics: true, all_groups: true, ..Default::default() };
-        let call = session.call(request, |mut c, r| async move { c.list_specs(r).await });
-        let listed = call.await?;
-        Failure::of(listed.error)?;
+        let listed = session.call(request).await?;
         Ok(Self {
             topics: listed.topics.into_iter().map(|spec| (spec.topic.clone(), spec)).collect(),
             groups: listed.groups.into_iter().map(|spec| (spec.group.clone(), spec)).collect(),
@@ -49,9 +47,7 @@ pub(crate) async fn alter(
     let wants_expiry = expires_unread(request.topic.as_ref(), request.group.as_ref());
     let wants_no_order = request.group.as_ref().is_some_and(GroupSpec::ignore_order);
     let wants_spread = request.topic.as_ref().is_some_and(TopicSpec::dedup_spread);
-    let call = session.call(request, |mut c, r| async move { c.alter_spec(r).await });
-    let mut response = Box::pin(call).await?;
-    Failure::of(response.error.take())?;
+    let response = session.call(request).await?;
 
     if wants_expiry && !expires_unread(response.topic.as_ref(), response.group.as_ref()) {
         let why = "the access point does not know expire_unread, and has taken only the rest of the \

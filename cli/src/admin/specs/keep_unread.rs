@@ -17,6 +17,7 @@ use crate::{
             deletion::{self, CONCURRENCY, Deletion},
             steps::{Step, run_all},
         },
+        operation,
         session::{
             Session,
             specs::{Specs, alter, topic_request},
@@ -57,7 +58,7 @@ async fn loss(session: &Session, drift: &Drift) -> Result<Option<String>> {
         Kind::Retries | Kind::DeadLetters => drift.deletion().is_some(),
         _ => true,
     });
-    Ok((!counts.is_empty()).then(|| format!("{title} has {}", deletion::describe(&counts))))
+    Ok((!counts.is_empty()).then(|| format!("{title} has {}", operation::describe(&counts))))
 }
 
 fn preview_request(drift: &Drift) -> Option<PreviewDeletionRequest> {
@@ -80,7 +81,7 @@ pub(super) async fn check_read_counts(session: &Session, drifts: &[Drift]) -> Re
         }
 
         let request = AlterSpecRequest { dry_run: true, ..AlterSpecRequest::clone(request) };
-        let call = session.call(request, |mut c, r| async move { c.alter_spec(r).await });
+        let call = session.partial(request);
         if let Ok(response) = Box::pin(call).await
             && let Err(refusal) = CausedFailure::of(response.error)
             && refusal.is_rejected(Cause::HidesUnread)

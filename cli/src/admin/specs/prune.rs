@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use futures::future::join_all;
 use proto::{
-    admin::{ListStatsRequest, Quota, change_request::Change},
+    admin::{ListStatsRequest, Quota, change_request::Change, operation::Kind},
     trace,
     users::{Account, change_user_request::Change as UserChange},
 };
@@ -14,13 +14,14 @@ use super::{
     file::{Wanted, is_managed_group, is_managed_topic},
     plan::{Action, Drift, quota_kind},
 };
-use crate::{
-    admin::{
-        consumers::connections,
-        metadata::{deletion::CONCURRENCY, steps::Step},
-        session::{Session, specs::Specs},
+use crate::admin::{
+    consumers::connections,
+    metadata::{
+        deletion::{CONCURRENCY, Deletion},
+        steps::Step,
     },
-    failure::Failure,
+    operation,
+    session::{Session, specs::Specs},
 };
 
 /// The content of the cluster. Quotas and users are read only if the files have their section.
@@ -85,9 +86,13 @@ pub(super) async fn deletions(
 }
 
 async fn note_remains(session: &Session, drift: &mut Drift) {
-    if let Some(deletion) = drift.deletion()
-        && let Some(remains) = deletion.remains(session).await
-    {
+    let deletion = match drift.deletion() {
+        Some(Deletion::Topic(topic)) => Kind::DeleteTopic(topic.to_owned()),
+        Some(Deletion::Group(group)) => Kind::DeleteGroup(group.to_owned()),
+        None => return,
+    };
+
+    if let Some(remains) = operation::staying_after(session, deletion).await {
         drift.note.get_or_insert_default().extend(["; ", &remains]);
     }
 }
@@ -117,8 +122,7 @@ impl Content {
     async fn read(session: &Session) -> Result<Self> {
         let request =
             ListStatsRequest { with_topics: true, with_groups: true, ..Default::default() };
-        let stats = session.call(request, |mut c, r| async move { c.list_stats(r).await }).await?;
-        Failure::of(stats.error)?;
+        let stats = session.call(request).await?;
         let mut content = Self::default();
         for topic in stats.topics {
             *content.messages.entry(topic.topic).or_default() += topic.messages;

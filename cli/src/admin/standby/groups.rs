@@ -14,12 +14,13 @@ use proto::standby_rpc::standby_registry_client::StandbyRegistryClient;
 use proto::standby_rpc::{
     GetStatusRequest, GetStatusResponse, ListRequest, ListResponse, RegisteredStandby, Standing,
 };
+use raftmq_admin::MAX_RESPONSE_BYTES;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
+use crate::admin::session::Session;
 use crate::admin::session::nodes::{self, Node};
-use crate::admin::session::{MAX_RESPONSE_BYTES, Session};
 use crate::failure::Failure;
 use crate::output::Report;
 
@@ -88,7 +89,7 @@ pub(super) async fn registered(session: &Session) -> Result<Vec<RegisteredStandb
 
 /// The NameServer's list of standbys, and of the broker groups that lack one.
 pub(super) async fn registry(session: &Session) -> Result<ListResponse, Failure> {
-    let call = session.call_service(ListRequest::default(), |channel, request| async move {
+    let call = session.read_service(ListRequest::default(), |channel, request| async move {
         let listed = StandbyRegistryClient::new(channel).list(request).await;
         listed.map_err(|status| match status.code() {
             Code::Unimplemented => {
@@ -250,7 +251,7 @@ pub(super) fn all_or_none<T>(checks: Vec<Result<T, Failure>>) -> Result<Vec<T>, 
     if failures.is_empty() {
         return Ok(checks.into_iter().flatten().collect());
     }
-    let causes: Vec<&str> = failures.iter().map(|failure| text_of(failure)).collect();
+    let causes: Vec<&str> = failures.iter().map(|failure| failure.reason()).collect();
     let mut text = format!("nothing was changed. {}", causes.join(". "));
     if failures.len() < checks.len() {
         text += ". With -b, the other broker groups go ahead alone";
@@ -270,11 +271,6 @@ pub(super) fn with_failures(report: Report, failures: &[&str]) -> Report {
 /// It names the NameServer, because `-n` may list those of both regions.
 pub(super) fn already_active(session: &Session, broker: &str) -> String {
     format!("{broker} is already active in the region of {}", session.address())
-}
-
-pub(super) fn text_of(failure: &Failure) -> &str {
-    let (Failure::Rejected(text) | Failure::NotDone(text) | Failure::Unknown(text)) = failure;
-    text
 }
 
 /// Waits briefly until the NameServer routes to the region of these leaders, by broker name.

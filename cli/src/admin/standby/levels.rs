@@ -55,8 +55,7 @@ async fn levels(session: &Session, replica: &Replica) -> Result<(u32, u32)> {
 async fn runtime_value(session: &Session, node: &Node, key: &str) -> Result<String> {
     let read = async {
         let direct = node.session(session).await?;
-        let stats =
-            direct.call(BrokerStatsRequest {}, |mut c, r| async move { c.broker_stats(r).await });
+        let stats = direct.partial(BrokerStatsRequest {});
         anyhow::Ok(stats.await?)
     };
     let stats = timeout(STATUS_TIMEOUT, read).await;

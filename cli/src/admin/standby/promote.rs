@@ -9,7 +9,7 @@ use proto::standby_rpc::{GetStatusRequest, GetStatusResponse};
 use serde_json::{Value, json};
 
 use super::groups::{
-    Group, Replica, Selection, all_or_none, already_active, await_routes, text_of, with_failures,
+    Group, Replica, Selection, all_or_none, already_active, await_routes, with_failures,
 };
 use super::status::{limit_notes, loss_json, loss_rows, problem, push_loss};
 use super::takeover::{Takeover, any_replica};
@@ -140,8 +140,11 @@ impl Promote {
             report = report.line(format!("{name} is promoted: node {leader} leads"));
         }
         report = tier.into_iter().fold(report, Report::line);
-        let failures: Vec<&str> =
-            leaders.iter().filter_map(|leader| leader.as_ref().err()).map(text_of).collect();
+        let failures: Vec<&str> = leaders
+            .iter()
+            .filter_map(|leader| leader.as_ref().err())
+            .map(Failure::reason)
+            .collect();
         finish(report, &failures)
     }
 
@@ -197,7 +200,7 @@ fn to_json(plans: &[Plan<'_>], leaders: &[Result<u64, Failure>], tier: &[String]
             "loss": loss_json(plan.status.loss),
             "limit_warnings": limit_notes(&plan.status),
             "leader_id": result.and_then(|result| result.as_ref().ok()),
-            "error": result.and_then(|result| result.as_ref().err()).map(text_of),
+            "error": result.and_then(|result| result.as_ref().err()).map(Failure::reason),
         })
     });
     json!({ "brokers": brokers.collect::<Value>(), "tier_findings": tier })

@@ -9,7 +9,7 @@ use proto::standby_rpc::{RegisteredStandby, RejoinRequest, Standing};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use super::groups::{POLL_INTERVAL, Replica, Selection, all_or_none, registered, text_of};
+use super::groups::{POLL_INTERVAL, Replica, Selection, all_or_none, registered};
 use super::levels;
 use super::lost::discard::Discard;
 use crate::admin::session::Session;
@@ -73,8 +73,11 @@ impl Rejoin {
 
         let results =
             join_all(replicas.iter().map(|replica| self.ask(session, replica, false))).await;
-        let mut errors: Vec<&str> =
-            results.iter().filter_map(|result| result.as_ref().err()).map(text_of).collect();
+        let mut errors: Vec<&str> = results
+            .iter()
+            .filter_map(|result| result.as_ref().err())
+            .map(Failure::reason)
+            .collect();
         let asked: Vec<&Replica> = replicas
             .iter()
             .zip(&results)

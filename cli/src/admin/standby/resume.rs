@@ -5,7 +5,7 @@ use clap::Args;
 use futures::future::join_all;
 use serde_json::json;
 
-use super::groups::{Group, Replica, Selection, all_or_none, await_routes, text_of, with_failures};
+use super::groups::{Group, Replica, Selection, all_or_none, await_routes, with_failures};
 use super::takeover::{Takeover, any_replica};
 use crate::admin::session::Session;
 use crate::admin::ui::confirmation::Confirmation;
@@ -61,7 +61,7 @@ impl Resume {
             brokers.push(json!({ "broker": name, "leader_id": result.as_ref().ok() }));
             match result {
                 Ok(leader) => leaders.push((name, *leader)),
-                Err(failure) => failures.push(text_of(failure)),
+                Err(failure) => failures.push(failure.reason()),
             }
         }
         await_routes(session, &leaders).await;

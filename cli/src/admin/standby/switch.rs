@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::groups::{
-    Group, Replica, Selection, all_or_none, already_active, await_routes, change_request, text_of,
+    Group, Replica, Selection, all_or_none, already_active, await_routes, change_request,
     with_failures,
 };
 use crate::admin::session::Session;
@@ -67,7 +67,7 @@ impl Switch {
                     "switched"
                 }
                 Some(Err(failure)) => {
-                    failures.push(text_of(failure));
+                    failures.push(failure.reason());
                     "failed"
                 }
                 None if names.contains(&name.as_str()) => {

@@ -12,8 +12,7 @@ pub(super) async fn skip(
     name: &str,
 ) -> Result<DamagedObject, Failure> {
     let request = SkipTierObjectRequest { broker_name: broker.to_owned(), name: name.to_owned() };
-    let response =
-        session.call_long(request, |mut c, r| async move { c.skip_tier_object(r).await }).await?;
+    let response = session.partial_long(request).await?;
     Failure::of(response.error)?;
     Ok(response.object.unwrap_or_default())
 }

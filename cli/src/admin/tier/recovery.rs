@@ -58,9 +58,7 @@ impl Adopt {
             "let {broker} delete objects of the broker group that it was restored from, which must never run again"
         ))?;
         let request = AdoptTierObjectsRequest { broker_name: broker.clone() };
-        let response = session
-            .call_long(request, |mut c, r| async move { c.adopt_tier_objects(r).await })
-            .await?;
+        let response = session.partial_long(request).await?;
         Failure::of(response.error)?;
         let directories = response.directories;
         let report = Report::new(json!({ "broker": broker, "directories": directories }));

@@ -55,9 +55,9 @@ pub(super) struct Errors {
 }
 
 impl Errors {
-    pub(super) fn push(&mut self, broker: &str, failure: Failure) {
+    pub(super) fn push(&mut self, broker: &str, failure: &Failure) {
         self.has_rejection |= matches!(failure, Failure::Rejected(_));
-        let (Failure::Rejected(why) | Failure::NotDone(why) | Failure::Unknown(why)) = failure;
+        let why = failure.reason().to_owned();
         self.by_broker.push((broker.to_owned(), why));
     }
 

@@ -101,7 +101,7 @@ pub(super) async fn run(
         counter.inc(1);
     }
     counter.finish_and_clear();
-    failure.into_iter().for_each(|failure| errors.push(broker, failure));
+    failure.into_iter().for_each(|failure| errors.push(broker, &failure));
 
     let lost = Messages::of(&skipped);
     let mut report = Report::new(json!({

@@ -32,7 +32,7 @@ impl Status {
         for (broker, result) in brokers.iter().zip(results) {
             match result {
                 Ok(status) => all.push((broker, status)),
-                Err(failure) => errors.push(broker, failure),
+                Err(failure) => errors.push(broker, &failure),
             }
         }
         let json: Value = all.iter().map(|(broker, status)| to_json(broker, status)).collect();
@@ -46,9 +46,7 @@ impl Status {
     async fn read(&self, session: &Session, broker: &str) -> Result<TierStatusResponse, Failure> {
         let request =
             TierStatusRequest { broker_name: broker.to_owned(), topic: self.selection.topic() };
-        let mut status =
-            session.call(request, |mut c, r| async move { c.tier_status(r).await }).await?;
-        Failure::of(status.error.take())?;
+        let mut status = session.call(request).await?;
         status.topics.sort_by(|a, b| a.topic.cmp(&b.topic));
         Ok(status)
     }

@@ -66,7 +66,7 @@ impl Verify {
             ]);
             damaged.extend(total.damaged);
             if let Err(failure) = result {
-                errors.push(&broker, failure);
+                errors.push(&broker, &failure);
             }
         }
         counter.finish_and_clear();
@@ -129,9 +129,7 @@ async fn verify_with_cause(
     counter: &ProgressBar,
 ) -> Result<(), CausedFailure> {
     loop {
-        let page = session
-            .call_long(request.clone(), |mut c, r| async move { c.verify_tier(r).await })
-            .await?;
+        let page = session.partial_long(request.clone()).await?;
         CausedFailure::of(page.error)?;
         counter.inc(page.objects);
         total.objects += page.objects;

@@ -79,9 +79,7 @@ impl Clusters {
 /// All queues of a topic, in order.
 async fn queues(session: &Session, topic: &Topic) -> Result<Vec<QueueInfo>> {
     let request = DescribeTopicRequest { topic: topic.to_string() };
-    let response =
-        session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await?;
-    Failure::of(response.error)?;
+    let response = session.call(request).await?;
     let mut queues = response.queues;
     if queues.is_empty() {
         bail!(Failure::NotDone(format!("no queue of topic {topic} is known")));

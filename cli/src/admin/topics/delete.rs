@@ -4,16 +4,16 @@ use anyhow::Result;
 use clap::Args;
 use proto::{
     BrokerName, Topic,
-    admin::{RetireTopic, change_request::Change},
+    admin::{RetireTopic, change_request::Change, operation::Kind},
 };
 use serde_json::json;
 
 use super::{dry_run, forced_removal, queue_ranges};
 use crate::{
     admin::{
-        metadata::deletion::Deletion,
+        metadata::deletion,
+        operation::{self, OperationFlags},
         session::{Session, change},
-        ui::confirmation::Confirmation,
     },
     output::Report,
     terminal,
@@ -34,11 +34,8 @@ pub(crate) struct DeleteTopic {
     /// not respond.
     #[arg(short = 'f', long = "force", requires = "broker")]
     force: bool,
-    /// Shows what would be deleted, and deletes nothing.
-    #[arg(long = "dryRun", alias = "dry-run")]
-    dry_run: bool,
     #[command(flatten)]
-    confirmation: Confirmation,
+    flags: OperationFlags,
 }
 
 impl DeleteTopic {
@@ -47,33 +44,30 @@ impl DeleteTopic {
             return self.retire(session, broker).await;
         }
         let session = &session.within(self.cluster.as_deref()).await?;
-        if self.dry_run {
-            return dry_run::deletion(session, &self.topic).await;
-        }
 
-        self.confirmation.get(&format!("delete topic {} with its messages", self.topic))?;
-        let remains = Deletion::Topic(self.topic.as_str()).remains(session).await;
-        let done = change::delete(session, Change::DeleteTopic(self.topic.to_string())).await?;
-        let json = json!({ "done": done.name(), "topic": self.topic.to_string() });
-        Ok(Report::new(json).line(format!("topic {} {done}", self.topic)).note(remains))
+        let topic = self.topic.as_str();
+        let question = format!("delete topic {topic} with its messages");
+        let summary = self.flags.run(session, Kind::DeleteTopic(topic.into()), |_| Some(question));
+        Ok(deletion::report(&summary.await?, "topic", "topic", topic))
     }
 
     async fn retire(&self, session: &Session, broker: &BrokerName) -> Result<Report> {
         if self.force {
             forced_removal::warn(session, &self.topic, broker).await;
         }
-        if self.dry_run {
+        if self.flags.dry_run {
             return dry_run::removal(session, &self.topic, broker, self.force).await;
         }
 
         let with = self.loss(session, broker).await;
-        self.confirmation.get(&format!("delete topic {} from {broker}{with}", self.topic))?;
+        self.flags.confirmation.get(&format!("delete topic {} from {broker}{with}", self.topic))?;
         let retire = RetireTopic {
             topic: self.topic.to_string(),
             broker_name: broker.to_string(),
             force: self.force,
         };
-        let remains = Deletion::Topic(self.topic.as_str()).remains(session).await;
+        let remains =
+            operation::staying_after(session, Kind::DeleteTopic(self.topic.to_string())).await;
         change::change(session, Change::RetireTopic(retire)).await?;
         let json = json!({ "done": "deleted", "topic": self.topic.to_string(), "broker": broker.as_str() });
         Ok(Report::new(json)

@@ -1,20 +1,16 @@
-//! The reports of `updateTopic --dryRun` and `deleteTopic --dryRun`.
+//! The reports of `updateTopic --dryRun` and `deleteTopic -b --dryRun`.
 
 use anyhow::{Result, bail};
 use proto::{
     BrokerName, Topic,
-    admin::{DescribeTopicResponse, MessageCount, SpecDifference, TopicInfo},
+    admin::{DescribeTopicResponse, SpecDifference, TopicInfo},
     queues::is_internal,
 };
 use serde_json::{Value, json};
 
 use super::{lookup, queue_ranges};
 use crate::{
-    admin::{
-        brokers::retire_broker,
-        metadata::deletion::{self, Deletion},
-        session::Session,
-    },
+    admin::{brokers::retire_broker, session::Session},
     failure::Failure,
     output::Report,
 };
@@ -47,42 +43,6 @@ pub(super) fn update(
     json["action"] = action.into();
     json["differences"] = listed.into();
     lines.into_iter().fold(Report::new(json), Report::line)
-}
-
-/// The deletion of a topic from all its broker groups. Fails unless each of them responds.
-pub(super) async fn deletion(session: &Session, topic: &Topic) -> Result<Report> {
-    let messages = match lookup::describe_partly(session, topic).await {
-        Ok(described) if is_absent(&described) => {
-            let json = json!({ "dry_run": true, "action": "none", "topic": topic.as_str() });
-            return Ok(Report::new(json).line(format!("dry run: topic {topic} does not exist")));
-        }
-        Ok(described) => count(session, topic, None, described).await?,
-        // The right to delete a topic does not include the right to describe it.
-        Err(Failure::Rejected(_)) => None,
-        Err(failure) => bail!(failure),
-    };
-
-    let target = Deletion::Topic(topic.as_str());
-    let counts = deletion::count(session, target.request()).await?;
-    let (staying, lost): (Vec<_>, Vec<_>) =
-        counts.into_iter().partition(|item| target.spares(item.kind()));
-
-    let json = json!({
-        "dry_run": true,
-        "action": "delete",
-        "topic": topic.as_str(),
-        "messages": messages,
-        "lost": counts_json(&lost),
-        "staying": counts_json(&staying),
-    });
-    let line = format!("dry run: would delete topic {topic} with {}", in_words(messages));
-    let mut report = Report::new(json).line(line);
-    for (label, items) in [("these would be lost", lost), ("these would stay", staying)] {
-        if !items.is_empty() {
-            report = report.line(format!("{label}: {}", deletion::describe(&items)));
-        }
-    }
-    Ok(report)
 }
 
 /// The removal of a topic from one broker group. It is refused if the removal would be.
@@ -145,11 +105,6 @@ async fn check_drained(session: &Session, topic: &Topic, broker: &BrokerName) ->
     bail!(Failure::Rejected(format!("{topic} cannot leave {broker} yet: {}", reasons.join(", "))))
 }
 
-/// Whether every broker group has responded, and none has the topic.
-fn is_absent(described: &DescribeTopicResponse) -> bool {
-    matches!(Failure::of(described.error.clone()), Err(Failure::Rejected(_)))
-}
-
 /// The retained messages; `None` if the user may not list the topic's lite topics.
 async fn count(
     session: &Session,
@@ -169,12 +124,4 @@ fn in_words(messages: Option<u64>) -> String {
         Some(count) => format!("{count} messages"),
         None => "its messages, which could not be counted".to_owned(),
     }
-}
-
-fn counts_json(counts: &[MessageCount]) -> Value {
-    let as_json = |item: &MessageCount| {
-        let kind = item.kind().as_str_name().to_lowercase();
-        json!({ "kind": kind, "topic": item.topic, "group": item.group, "count": item.count })
-    };
-    counts.iter().map(as_json).collect()
 }

@@ -17,7 +17,7 @@ use crate::{
 pub(super) async fn add_to(report: Report, session: &Session, topic: &Topic) -> Report {
     let request =
         ListStatsRequest { topic: topic.to_string(), with_topics: true, ..Default::default() };
-    let call = session.call(request, |mut c, r| async move { c.list_stats(r).await });
+    let call = session.partial(request);
     let (mut parts, failure) = match Box::pin(call).await {
         Ok(stats) => (stats.topics, Failure::of(stats.error).err()),
         Err(failure) => (Vec::new(), Some(failure)),

@@ -46,9 +46,7 @@ impl List {
             after: self.after.unwrap_or_default(),
             max: self.max,
         };
-        let page =
-            session.call(request, |mut c, r| async move { c.list_lite_topics(r).await }).await?;
-        Failure::of(page.error)?;
+        let page = session.call(request).await?;
         let mut rows = Rows::new([
             "lite topic",
             "broker",
@@ -103,8 +101,7 @@ pub(crate) async fn attributes(
     name: &str,
 ) -> Result<AttributeMap, Failure> {
     let request = ListAttributesRequest { kind: kind.into(), name: name.to_owned() };
-    let list = session.call(request, |mut c, r| async move { c.list_attributes(r).await }).await?;
-    Failure::of(list.error)?;
+    let list = session.call(request).await?;
     Ok(list.attributes.into_iter().next().unwrap_or_default().values)
 }
 

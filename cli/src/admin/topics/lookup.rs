@@ -15,7 +15,7 @@ pub(super) async fn describe_partly(
     topic: &Topic,
 ) -> Result<DescribeTopicResponse, Failure> {
     let request = DescribeTopicRequest { topic: topic.to_string() };
-    session.call(request, |mut c, r| async move { c.describe_topic(r).await }).await
+    session.partial(request).await
 }
 
 pub(crate) async fn describe(
@@ -36,11 +36,7 @@ pub(crate) async fn names(session: &Session) -> Result<Vec<String>> {
 }
 
 pub(crate) async fn topics(session: &Session) -> Result<Vec<TopicInfo>, Failure> {
-    let response = session
-        .call(ListTopicsRequest {}, |mut c, r| async move { c.list_topics(r).await })
-        .await?;
-    Failure::of(response.error)?;
-    Ok(response.topics)
+    Ok(session.call(ListTopicsRequest {}).await?.topics)
 }
 
 /// The topic, if it exists. An unresponsive broker is an error only if no other broker has the
@@ -48,9 +44,7 @@ pub(crate) async fn topics(session: &Session) -> Result<Vec<TopicInfo>, Failure>
 pub(crate) async fn find(session: &Session, topic: &Topic) -> Result<Option<TopicInfo>, Failure> {
     let mut session = session.clone();
     session.scope.topic = Some(topic.clone());
-    let response = session
-        .call(ListTopicsRequest {}, |mut c, r| async move { c.list_topics(r).await })
-        .await?;
+    let response = session.partial(ListTopicsRequest {}).await?;
     let found = response.topics.into_iter().find(|known| name(known) == topic.as_str());
     if found.is_none() {
         Failure::of(response.error)?;

@@ -25,10 +25,7 @@ pub(crate) fn of_spec(spec: Option<TopicSpec>) -> Vec<QueueConfig> {
 /// The queue counts of one topic, or of all if `topic` is empty.
 pub(crate) async fn list(session: &Session, topic: &str) -> Result<Vec<QueueConfig>, Failure> {
     let request = ListQueueConfigsRequest { topic: topic.to_owned(), ..Default::default() };
-    let call = session.call(request, |mut c, r| async move { c.list_queue_configs(r).await });
-    let response = call.await?;
-    Failure::of(response.error)?;
-    Ok(response.queues)
+    Ok(session.call(request).await?.queues)
 }
 
 pub(crate) fn as_json(queues: &[QueueConfig]) -> Value {

@@ -50,10 +50,7 @@ async fn lite_topics(
     let mut queues = Vec::new();
     let mut request = ListLiteTopicsRequest { topic: topic.to_string(), ..Default::default() };
     loop {
-        let call =
-            session.call(request.clone(), |mut c, r| async move { c.list_lite_topics(r).await });
-        let page = call.await?;
-        Failure::of(page.error)?;
+        let page = session.call(request.clone()).await?;
 
         let last = page.lite_topics.last().filter(|_| page.truncated).map(|lite| lite.name.clone());
         queues.extend(page.lite_topics.into_iter().map(|lite| QueueInfo {

@@ -12,7 +12,6 @@ use proto::{
 
 use crate::{
     admin::{session::Session, ui::confirmation::Confirmation},
-    failure::Failure,
     terminal,
 };
 
@@ -92,8 +91,7 @@ impl Preview {
     pub(crate) async fn of(session: &Session, requests: Vec<PreviewRetentionRequest>) -> Self {
         let mut all = Self::default();
         for request in requests {
-            let call =
-                session.call(request, |mut c, r| async move { c.preview_retention(r).await });
+            let call = session.partial(request);
             all.failure = match call.await {
                 Ok(part) => {
                     for (topic, count) in part.unread {
@@ -103,7 +101,8 @@ impl Preview {
                     all.grace_ms = all.grace_ms.into_iter().chain([part.grace_ms]).min();
                     part.error.map(|error| error.message)
                 }
-                Err(Failure::Rejected(why) | Failure::NotDone(why) | Failure::Unknown(why)) => {
+                Err(failure) => {
+                    let why = failure.reason().to_owned();
                     Some(why)
                 }
             };

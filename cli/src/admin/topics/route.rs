@@ -52,7 +52,7 @@ pub(crate) async fn queues(session: &Session, topic: &Topic) -> Result<Vec<Messa
 
     let topic = Resource { name: topic.to_string(), ..Resource::default() };
     let request = QueryRouteRequest { topic: Some(topic), ..Default::default() };
-    let call = session.call_service(request, |channel, request| async move {
+    let call = session.read_service(request, |channel, request| async move {
         MessagingServiceClient::new(channel).query_route(request).await
     });
     let response = call.await?;

@@ -23,7 +23,7 @@ pub(crate) struct State {
     pub(crate) changed: Vec<admin::ChangeRequest>,
     pub(crate) members_changed: Vec<admin::change_membership_request::Change>,
     pub(crate) drained: Vec<bool>,
-    pub(crate) resets: Vec<admin::ResetOffsetsRequest>,
+    pub(crate) resets: Vec<admin::ResetOffsets>,
     pub(crate) refuse: Option<admin::Error>,
     /// The leaders that `TransferLeader` was asked for.
     pub(crate) transfers: Vec<u64>,
@@ -159,14 +159,6 @@ impl proto::mock::PartialAdmin for FakeAdmin {
         Ok(Response::new(admin::DescribeTopicResponse { error, topic: known, queues }))
     }
 
-    async fn redrive_dead_letters(
-        &self,
-        request: Request<admin::RedriveDeadLettersRequest>,
-    ) -> RpcResult<admin::RedriveDeadLettersResponse> {
-        let count = request.into_inner().max;
-        Ok(Response::new(admin::RedriveDeadLettersResponse { count, ..Default::default() }))
-    }
-
     async fn list_groups(
         &self,
         _: Request<admin::ListGroupsRequest>,
@@ -230,28 +222,41 @@ impl proto::mock::PartialAdmin for FakeAdmin {
         Ok(Response::new(admin::GroupProgressResponse { error: None, queues: vec![queue] }))
     }
 
-    async fn reset_offsets(
+    async fn plan_operation(
         &self,
-        request: Request<admin::ResetOffsetsRequest>,
-    ) -> RpcResult<admin::ResetOffsetsResponse> {
-        use admin::reset_offsets_request::To;
-        let request = request.into_inner();
-        self.0.lock().unwrap().resets.push(request.clone());
-        let to_offset = match request.to {
-            Some(To::End(true)) => 12,
-            Some(To::TimeMs(ms)) => ms,
-            Some(To::Offset(offset)) => offset,
-            Some(To::End(false) | To::Begin(_)) | None => panic!("{request:?}"),
-        };
-        let queue_id = request.queue_id.unwrap_or(0);
-        let queue = admin::QueueReset {
-            broker_name: "broker-a".into(),
-            queue_id,
-            from_offset: 7,
-            to_offset,
-            ended: 3,
-        };
-        Ok(Response::new(admin::ResetOffsetsResponse { error: None, queues: vec![queue] }))
+        _: Request<admin::PlanOperationRequest>,
+    ) -> RpcResult<admin::PlanOperationResponse> {
+        let error = self.0.lock().unwrap().refuse.clone();
+        let outcomes = Vec::from_iter(error.is_none().then(outcome));
+        Ok(Response::new(admin::PlanOperationResponse { error, outcomes }))
+    }
+
+    /// A deletion is recorded as the `Change` of the same effect.
+    async fn apply_operation(
+        &self,
+        request: Request<admin::ApplyOperationRequest>,
+    ) -> RpcResult<admin::ApplyOperationResponse> {
+        use admin::{change_request::Change, operation::Kind};
+        let mut outcome = outcome();
+        let mut deletion = None;
+        match request.into_inner().operation.unwrap().kind.unwrap() {
+            Kind::DeleteTopic(topic) => deletion = Some(Change::DeleteTopic(topic)),
+            Kind::DeleteGroup(group) => deletion = Some(Change::DeleteGroup(group)),
+            Kind::ResetOffsets(reset) => {
+                outcome.queues.push(queue_reset(&reset));
+                self.0.lock().unwrap().resets.push(reset);
+            }
+            other => panic!("{other:?}"),
+        }
+
+        if deletion.is_some() {
+            let change = Request::new(admin::ChangeRequest { change: deletion });
+            let changed = self.change(change).await?.into_inner();
+            outcome.is_absent = changed.absent;
+            outcome.error = changed.error;
+        }
+        let error = outcome.error.clone();
+        Ok(Response::new(admin::ApplyOperationResponse { error, outcomes: vec![outcome] }))
     }
 
     async fn search_tier(
@@ -583,4 +588,27 @@ pub(crate) fn stdout(output: &Output) -> String {
 
 pub(crate) fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+fn outcome() -> admin::Outcome {
+    admin::Outcome { broker_name: "broker-a".into(), ..Default::default() }
+}
+
+fn queue_reset(reset: &admin::ResetOffsets) -> admin::QueueReset {
+    use admin::reset_offsets::To;
+    let to_offset = match reset.to {
+        Some(To::End(true)) => 12,
+        Some(To::TimeMs(ms)) => ms,
+        Some(To::Offset(offset)) => offset,
+        Some(To::End(false) | To::Begin(_)) | None => panic!("{reset:?}"),
+    };
+
+    admin::QueueReset {
+        broker_name: "broker-a".into(),
+        queue_id: reset.queue_id.unwrap_or(0),
+        from_offset: 7,
+        to_offset,
+        ended: 3,
+        ..Default::default()
+    }
 }

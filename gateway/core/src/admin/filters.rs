@@ -149,10 +149,31 @@ pub(super) fn handovers(list: &mut admin::ListHandoversResponse, access: &Access
 }
 
 pub(super) fn deletion_counts(list: &mut admin::PreviewDeletionResponse, access: &Access) {
-    // The owner of a consumer group may have Delete on it alone.
-    let is_hidden =
-        |group: &&mut String| !access.may(&Permission::group(group.as_str(), Actions::DELETE));
-    hide_names(list.counts.iter_mut().map(|item| &mut item.group).filter(is_hidden), access);
+    hide_readers(list.counts.iter_mut(), access);
+}
+
+pub(super) fn plan(plan: &mut admin::PlanOperationResponse, access: &Access) {
+    hide_in_outcomes(&mut plan.outcomes, access);
+}
+
+pub(super) fn applied(applied: &mut admin::ApplyOperationResponse, access: &Access) {
+    hide_in_outcomes(&mut applied.outcomes, access);
+}
+
+fn hide_in_outcomes(outcomes: &mut [admin::Outcome], access: &Access) {
+    for admin::Outcome { effects, staying, .. } in outcomes {
+        // Its caller has named that consumer group, or has a permission on the cluster.
+        let effects =
+            effects.iter_mut().filter(|item| item.kind() != admin::message_count::Kind::Resent);
+        hide_readers(effects.chain(staying), access);
+    }
+}
+
+fn hide_readers<'a>(counts: impl Iterator<Item = &'a mut admin::MessageCount>, access: &Access) {
+    // The owner of a consumer group may have Update or Delete on it alone.
+    let owning = Actions::DELETE.or(Actions::UPDATE);
+    let is_hidden = |group: &&mut String| !access.may(&Permission::group(group.as_str(), owning));
+    hide_names(counts.map(|item| &mut item.group).filter(is_hidden), access);
 }
 
 pub(super) fn replicas(list: &mut admin::DescribeReplicasResponse, access: &Access) {

@@ -1,9 +1,6 @@
 //! The hand-overs of message groups, across all broker groups.
 
-use proto::admin::{
-    Error, ListHandoversRequest, ListHandoversResponse, ReleaseHandoverRequest,
-    ReleaseHandoverResponse,
-};
+use proto::admin::{Error, ListHandoversRequest, ListHandoversResponse};
 
 use super::{AdminFanout, calls, fanout::rejected, merge::Responses};
 use crate::Caller;
@@ -30,19 +27,5 @@ impl AdminFanout {
             merged.unconfirmed.extend(part.unconfirmed);
         }
         Ok(merged)
-    }
-
-    pub(super) async fn release(
-        &self,
-        caller: &Caller,
-        request: ReleaseHandoverRequest,
-    ) -> Result<ReleaseHandoverResponse, Error> {
-        let hosts = self.owners(caller, &request.topic, "").await?;
-        let parts = self.call_each::<calls::ReleaseHandover>(caller, hosts, request).await;
-        let parts = Responses::of(parts, |part| part.error.take());
-        Ok(ReleaseHandoverResponse {
-            error: parts.error_unless_known(),
-            released: parts.succeeded.into_iter().flat_map(|part| part.released).collect(),
-        })
     }
 }

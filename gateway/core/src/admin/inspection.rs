@@ -93,10 +93,9 @@ impl AdminFanout {
         let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
         let pages = self.call_each::<calls::BrowseMessages>(caller, owners, request).await;
         let pages = Responses::of(pages, |page| page.error.take());
-        // A partial page would look complete.
-        pages.error().map_or(Ok(()), Err)?;
+
+        let mut merged = BrowseMessagesResponse { error: pages.error(), ..Default::default() };
         let pages = pages.succeeded.into_iter().map(|page| (page.messages, page.next));
-        let mut merged = BrowseMessagesResponse::default();
         (merged.messages, merged.next) = merge_pages(pages, max.min(PAGE_MESSAGES), false);
         Ok(merged)
     }
@@ -113,9 +112,9 @@ impl AdminFanout {
         let owners = self.owners(caller, &query.topic, &query.broker_name).await?;
         let pages = self.call_each::<calls::ScanMessages>(caller, owners, request).await;
         let pages = Responses::of(pages, |page| page.error.take());
-        pages.error().map_or(Ok(()), Err)?;
 
         let mut merged = ScanMessagesResponse {
+            error: pages.error(),
             marks_copies: pages.succeeded.iter().all(|page| page.marks_copies),
             ..Default::default()
         };

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use proto::{
     BrokerName,
     admin::{
-        Connection, Error, GroupConfig, QueueInfo, QueueProgress, Quota, TopicInfo,
-        error::{Cause, Fate},
+        Connection, Error, GroupConfig, QueueInfo, QueueProgress, Quota, TopicInfo, error::Fate,
     },
     queues::is_internal,
 };
@@ -16,6 +15,7 @@ use crate::directory::table::REBUILT_VERSION;
 /// The leaders' responses to one call, split into successes and failures.
 pub(super) struct Responses<T> {
     pub(super) succeeded: Vec<T>,
+    succeeded_on: Vec<BrokerName>,
     failed: Vec<(BrokerName, Error)>,
 }
 
@@ -25,11 +25,15 @@ impl<T> Responses<T> {
         responses: Vec<(BrokerName, Result<T, Error>)>,
         error: impl Fn(&mut T) -> Option<Error>,
     ) -> Self {
-        let mut sorted = Self { succeeded: Vec::new(), failed: Vec::new() };
+        let mut sorted =
+            Self { succeeded: Vec::new(), succeeded_on: Vec::new(), failed: Vec::new() };
         for (name, response) in responses {
             match response {
                 Ok(mut response) => match error(&mut response) {
-                    None => sorted.succeeded.push(response),
+                    None => {
+                        sorted.succeeded.push(response);
+                        sorted.succeeded_on.push(name);
+                    }
                     Some(error) => sorted.failed.push((name, error)),
                 },
                 Err(error) => sorted.failed.push((name, error)),
@@ -40,7 +44,12 @@ impl<T> Responses<T> {
 
     /// All failures combined into one error, with the worst outcome.
     pub(super) fn error(&self) -> Option<Error> {
-        all(&self.failed)
+        all(&self.failed, &[])
+    }
+
+    /// The same for a change: the error also names the broker groups that have applied it.
+    pub(super) fn error_of_change(&self) -> Option<Error> {
+        all(&self.failed, &self.succeeded_on)
     }
 
     pub(super) fn has_rejection(&self) -> bool {
@@ -56,23 +65,13 @@ impl<T> Responses<T> {
         let rejected = i32::from(Fate::Rejected);
         let rest: Vec<_> =
             self.failed.iter().filter(|(_, error)| error.fate != rejected).cloned().collect();
-        all(&rest)
+        all(&rest, &[])
     }
 }
 
-fn all(failed: &[(BrokerName, Error)]) -> Option<Error> {
-    // Worst first: one unknown outcome makes the call's unknown, and a retryable failure outranks a
-    // rejection.
-    let order = [Fate::Unknown, Fate::NotDone, Fate::Rejected, Fate::Unspecified];
-    let fate =
-        order.into_iter().find(|fate| failed.iter().any(|(_, e)| e.fate == i32::from(*fate)))?;
-    let texts: Vec<_> =
-        failed.iter().map(|(name, error)| format!("{name}: {}", error.message)).collect();
-
-    // The cause explains that outcome, so it comes from a failure that has it.
-    let mut causes = failed.iter().filter(|(_, e)| e.fate() == fate).map(|(_, e)| e.cause());
-    let cause = causes.find(|cause| *cause != Cause::Unspecified).unwrap_or_default();
-    Some(Error { fate: fate.into(), message: texts.join("; "), cause: cause.into() })
+fn all(failed: &[(BrokerName, Error)], done_on: &[BrokerName]) -> Option<Error> {
+    let failed = failed.iter().map(|(name, error)| (name.as_str(), error));
+    Error::of_brokers(failed, done_on.iter().map(ToString::to_string).collect())
 }
 
 /// The highest version of each topic and of its retention, sorted by name. The queue count is that
@@ -179,7 +178,7 @@ pub(super) fn connections(lists: impl IntoIterator<Item = Connection>) -> Vec<Co
 
 #[cfg(test)]
 mod tests {
-    use proto::{admin::Placement, admin::TopicConfig};
+    use proto::admin::{Placement, TopicConfig, error::Cause};
 
     use super::*;
 
@@ -212,10 +211,22 @@ mod tests {
     }
 
     #[test]
+    fn a_failed_change_says_what_each_broker_group_did() {
+        let partly =
+            responses(&[("a", None), ("b", Some(Fate::NotDone)), ("c", Some(Fate::Unknown))]);
+        let error = partly.error_of_change().expect("two are bad");
+
+        assert_eq!(error.done_on, ["a"]);
+        assert_eq!(error.message, "done on a; not done on b: NotDone; unknown on c: Unknown");
+    }
+
+    #[test]
     fn the_cause_is_that_of_the_worst_fate() {
         let missing = Error { cause: Cause::TopicNotFound.into(), ..error(Fate::Rejected) };
         let beside = |other| {
-            all(&[(name("a"), error(other)), (name("b"), missing.clone())]).expect("bad").cause()
+            all(&[(name("a"), error(other)), (name("b"), missing.clone())], &[])
+                .expect("bad")
+                .cause()
         };
         assert_eq!(beside(Fate::Rejected), Cause::TopicNotFound);
         assert_eq!(beside(Fate::NotDone), Cause::Unspecified);

@@ -1,17 +1,14 @@
-//! Imports, resends and purges messages at the broker groups of their topic.
-
-use std::time::Duration;
+//! Imports messages at the broker groups of their topic.
 
 use futures::future::join_all;
 use prost::Message as _;
 use proto::{
     BrokerName, Topic,
     admin::{
-        Error, ImportMessagesRequest, ImportMessagesResponse, ImportedMessage,
-        PurgeMessagesRequest, PurgeMessagesResponse, QueueConfig, ResendMessageRequest,
-        ResendMessageResponse, TopicKeys, error::Fate,
+        Error, ImportMessagesRequest, ImportMessagesResponse, ImportedMessage, QueueConfig,
+        TopicKeys, error::Fate,
     },
-    classic, clock,
+    classic,
     queues::can_write,
     tag_hash,
 };
@@ -25,9 +22,6 @@ use crate::{
     },
     status::Refusal,
 };
-
-/// How far the clock of an operator's machine may be ahead.
-const CLOCK_SKEW: Duration = Duration::from_secs(60);
 
 impl AdminFanout {
     pub(super) async fn import(
@@ -89,37 +83,6 @@ impl AdminFanout {
         response.conflicts.sort_unstable();
         add_quotas(&mut response, &parts.succeeded);
         Ok(response)
-    }
-
-    pub(super) async fn resend(
-        &self,
-        caller: &Caller,
-        request: ResendMessageRequest,
-    ) -> Result<ResendMessageResponse, Error> {
-        let [host] = &self.owners(caller, &request.topic, &request.broker_name).await?[..] else {
-            return Err(rejected("an offset needs a broker name".to_owned()));
-        };
-        self.call::<calls::ResendMessage>(caller, host, request).await
-    }
-
-    pub(super) async fn purge(
-        &self,
-        caller: &Caller,
-        request: PurgeMessagesRequest,
-    ) -> Result<PurgeMessagesResponse, Error> {
-        if request.before_ms > clock::wall_now().plus(CLOCK_SKEW).0 {
-            return Err(rejected("the time of a purge must not be in the future".to_owned()));
-        }
-        let hosts = self.owners(caller, &request.topic, "").await?;
-        let parts = self.call_each::<calls::PurgeMessages>(caller, hosts, request).await;
-        let parts = Responses::of(parts, |part| part.error.take());
-        let mut merged = PurgeMessagesResponse { error: parts.error(), ..Default::default() };
-        for part in parts.succeeded {
-            merged.messages += part.messages;
-            merged.unread += part.unread;
-            merged.has_more |= part.has_more;
-        }
-        Ok(merged)
     }
 }
 

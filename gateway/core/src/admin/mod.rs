@@ -14,16 +14,14 @@
 //!
 //! A new RPC needs its messages in `admin.proto`, its declaration, and its implementation in the
 //! broker. If it merges the responses of several leaders, it also needs a method of `AdminFanout`.
+//! A change of messages or offsets needs no RPC: it is a kind of `Operation`, see `operations/`.
 
 pub mod audit;
 mod calls;
-mod dead_letters;
 pub(crate) mod declaration;
-mod deletions;
 mod erased;
 mod fanout;
 mod filters;
-mod forget_topic;
 mod group_options;
 mod handovers;
 mod inspection;
@@ -35,6 +33,7 @@ mod messages;
 mod nodes;
 mod official;
 mod official_subscriptions;
+mod operations;
 mod own_group;
 mod permissions;
 mod protected;
@@ -42,10 +41,8 @@ mod queries;
 mod queue_counts;
 mod queues;
 mod replicas;
-mod retries;
 #[cfg(test)]
 mod rights_test;
-mod rollouts;
 mod rpcs;
 mod settings;
 mod specs;

@@ -7,8 +7,8 @@ use proto::{
     admin::{
         self, DescribeTopicRequest, GroupProgressRequest, GroupSubscription,
         ListConnectionsRequest, ListSubscriptionsRequest, QueryMessagesRequest, QueueChoice,
-        QueueProgress, ResetOffsetsRequest, admin_server::Admin as RaftMqAdmin,
-        query_messages_request::By, reset_offsets_request::To,
+        QueueProgress, ResetOffsets, admin_server::Admin as RaftMqAdmin, operation::Kind,
+        query_messages_request::By, reset_offsets::To,
     },
     hop,
     v2::{
@@ -153,15 +153,14 @@ impl<A: RaftMqAdmin> OfficialAdmin<A> {
         let params = request.get_ref();
         reject_deployment(params.deployment_name.as_deref())?;
         let time = params.reset_timestamp.as_ref().ok_or_else(|| missing("the time"))?;
-        let ours = ResetOffsetsRequest {
+        let reset = ResetOffsets {
             group: ConsumerGroup::from_resource(params.group.as_ref())?.to_string(),
             topic: Topic::from_resource(params.topic.as_ref())?.to_string(),
             to: Some(To::TimeMs(Timestamp::from(time).0)),
             ..Default::default()
         };
-        check_error(
-            self.ours.reset_offsets(admin_request(&request, ours)).await?.into_inner().error,
-        )?;
+        let ours = admin_request(&request, Kind::ResetOffsets(reset).into());
+        check_error(self.ours.apply_operation(ours).await?.into_inner().error)?;
         Ok(ResetGroupOffsetResponse { status: Some(status::ok()) })
     }
 

@@ -88,16 +88,6 @@ pub(super) fn position(group: &str, topic: &str) -> Vec<Permission> {
     permissions
 }
 
-/// Unless it is for one consumer group alone, it publishes to topics that the request does not name.
-pub(super) fn redrive(request: &admin::RedriveDeadLettersRequest) -> Vec<Permission> {
-    if request.only_group.is_empty() {
-        return vec![Permission::group(&request.group, UPDATE), Permission::cluster(UPDATE)];
-    }
-
-    let groups = [&request.only_group, &request.group].into_iter().filter(|name| !name.is_empty());
-    groups.map(|name| Permission::group(name, UPDATE)).collect()
-}
-
 pub(super) fn change(change: Option<&Change>) -> Permission {
     match change {
         Some(Change::DeleteTopic(topic)) => Permission::topic(topic, DELETE),

@@ -1,4 +1,4 @@
-//! Offset resets and message queries: chooses the broker groups and merges their responses.
+//! Message queries: chooses the broker groups and merges their responses.
 
 use std::cmp::Reverse;
 
@@ -6,9 +6,8 @@ use proto::{
     BrokerName, Topic,
     admin::{
         Error, InFlight, ListInFlightRequest, ListInFlightResponse, ListTimersRequest,
-        ListTimersResponse, QueryMessagesRequest, QueryMessagesResponse, ResetOffsetsRequest,
-        ResetOffsetsResponse, TrackMessageRequest, TrackMessageResponse,
-        query_messages_request::By,
+        ListTimersResponse, QueryMessagesRequest, QueryMessagesResponse, TrackMessageRequest,
+        TrackMessageResponse, query_messages_request::By,
     },
 };
 
@@ -20,23 +19,6 @@ use super::{
 use crate::{Caller, status::Refusal};
 
 impl AdminFanout {
-    pub(super) async fn reset(
-        &self,
-        caller: &Caller,
-        request: ResetOffsetsRequest,
-    ) -> Result<ResetOffsetsResponse, Error> {
-        let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
-        if request.queue_id.is_some() && owners.len() > 1 {
-            return Err(rejected("a queue id needs a broker name".to_owned()));
-        }
-        let responses = self.call_each::<calls::ResetOffsets>(caller, owners, request).await;
-        let responses = Responses::of(responses, |response| response.error.take());
-        let error = responses.error();
-        let mut queues: Vec<_> = responses.succeeded.into_iter().flat_map(|a| a.queues).collect();
-        queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
-        Ok(ResetOffsetsResponse { error, queues })
-    }
-
     pub(super) async fn query_leaders(
         &self,
         caller: &Caller,
@@ -68,10 +50,7 @@ impl AdminFanout {
             self.call_each::<calls::QueryMessages>(caller, owners, request.clone()).await;
         responses.extend(own.map(|(name, response)| (name, Ok(response))));
         let responses = Responses::of(responses, |response| response.error.take());
-        // A partial result would look complete.
-        if let Some(error) = responses.error() {
-            return Err(error);
-        }
+        let error = responses.error();
         let mut truncated = responses.succeeded.iter().any(|response| response.truncated);
         let mut messages: Vec<_> =
             responses.succeeded.into_iter().flat_map(|a| a.messages).collect();
@@ -85,7 +64,7 @@ impl AdminFanout {
         let limit = if request.max == 0 { usize::MAX } else { request.max as usize };
         truncated |= messages.len() > limit;
         messages.truncate(limit);
-        Ok(QueryMessagesResponse { error: None, messages, truncated })
+        Ok(QueryMessagesResponse { error, messages, truncated })
     }
 
     /// One range of timers per broker group, sorted by broker name.
@@ -97,14 +76,12 @@ impl AdminFanout {
         let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
         let responses = self.call_each::<calls::ListTimers>(caller, owners, request).await;
         let responses = Responses::of(responses, |response| response.error.take());
-        // A partial list would look complete. A broker group that lacks the topic has no timers.
-        if let Some(error) = responses.error_unless_known() {
-            return Err(error);
-        }
+        // A broker group that lacks the topic has no timers.
+        let error = responses.error_unless_known();
         let mut stretches: Vec<_> =
             responses.succeeded.into_iter().flat_map(|a| a.stretches).collect();
         stretches.sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
-        Ok(ListTimersResponse { error: None, stretches })
+        Ok(ListTimersResponse { error, stretches })
     }
 
     pub(super) async fn track(
@@ -128,9 +105,7 @@ impl AdminFanout {
     ) -> Result<ListInFlightResponse, Error> {
         let responses =
             self.call_all::<calls::ListInFlight>(caller, request, |a| a.error.take()).await?;
-        if let Some(error) = responses.error_unless_known() {
-            return Err(error);
-        }
+        let error = responses.error_unless_known();
         let truncated = responses.succeeded.iter().any(|response| response.truncated);
         let mut messages: Vec<_> =
             responses.succeeded.into_iter().flat_map(|a| a.messages).collect();
@@ -138,7 +113,7 @@ impl AdminFanout {
             let place = |m: &InFlight| (m.topic.clone(), m.broker_name.clone());
             (place(a), a.queue_id, a.offset).cmp(&(place(b), b.queue_id, b.offset))
         });
-        Ok(ListInFlightResponse { error: None, messages, truncated })
+        Ok(ListInFlightResponse { error, messages, truncated })
     }
 
     /// The broker groups that host the topic, or only the named one.
@@ -149,6 +124,13 @@ impl AdminFanout {
         named: &str,
     ) -> Result<Vec<BrokerName>, Error> {
         let topic: Topic = topic.parse().map_err(|error| Refusal::from(error).to_admin())?;
+        if !named.is_empty()
+            && self.hosts_of(topic.as_str()).iter().any(|host| host.as_str() == named)
+        {
+            // Asking the leaders would wait for the broker groups that are down.
+            return chosen(&self.groups(caller).await?, &[named.to_owned()]);
+        }
+
         let placed = self.current_hosts(caller, &topic).await?;
         let placed = placed.ok_or_else(|| Refusal::TopicNotFound(topic).to_admin())?;
         let named = if named.is_empty() { vec![] } else { vec![named.to_owned()] };

@@ -17,7 +17,9 @@ use super::{
     audit::changes::{self, Change, Subject},
     declaration::declare,
     fanout::STORE_TIMEOUT,
-    filters, own_group,
+    filters,
+    operations::kinds::Declaration,
+    own_group,
     permissions::{self, DELETE, GET, PUB, PUT, SUB, UPDATE},
 };
 use crate::auth::limit::{Limit, MIB};
@@ -199,27 +201,6 @@ declare! {
         permissions: |r| permissions::position(&r.group, &r.topic),
         route: custom(AdminFanout::progress),
     }
-    ResetOffsets {
-        permissions: |r| {
-            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
-        },
-        audit: |r| Change::group("ResetOffsets", Subject::Offsets, &r.group),
-        // A second reset would undo the progress made in between.
-        is_idempotent: |_| false,
-        route: custom(AdminFanout::reset),
-    }
-    ForgetTopic {
-        permissions: |r| {
-            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
-        },
-        audit: |r| {
-            let change = Change::group("ForgetTopic", Subject::Task, &r.group);
-            Vec::from_iter((!r.dry_run).then_some(change))
-        },
-        // A retry would not count the messages that the first attempt gave up.
-        is_idempotent: |r| r.dry_run,
-        route: custom(AdminFanout::forget),
-    }
     ListInFlight {
         permissions: |r| [Permission::group(&r.group, GET)],
         route: custom(AdminFanout::in_flight),
@@ -232,50 +213,23 @@ declare! {
         filter: filters::handovers,
         route: custom(AdminFanout::handovers),
     }
-    ReleaseHandover {
-        permissions: |r| {
-            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
-        },
-        audit: |r| Change::group("ReleaseHandover", Subject::Task, &r.group),
-        route: custom(AdminFanout::release),
+}
+
+// Operations. `operations/kinds.rs` declares each of them.
+declare! {
+    PlanOperation {
+        permissions: |r| Declaration::of(r.operation.as_ref()).permissions(r.is_dry_run),
+        filter: filters::plan,
+        lists_all: |r| Declaration::of(r.operation.as_ref()).lists_all,
+        route: custom(AdminFanout::plan),
     }
-    ReleaseRollout {
-        permissions: |r| {
-            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
-        },
-        audit: |r| Change::group("ReleaseRollout", Subject::Task, &r.group),
-        route: custom(AdminFanout::release_rollout),
-    }
-    SkipRetries {
-        permissions: |r| {
-            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
-        },
-        audit: |r| {
-            let change = Change::group("SkipRetries", Subject::Task, &r.group);
-            Vec::from_iter((!r.dry_run).then_some(change))
-        },
-        // A retry would not count those that the first attempt skipped.
-        is_idempotent: |r| r.dry_run,
-        // The timers of all topics are stored together, by due time.
-        lists_all: |_| true,
-        route: custom(AdminFanout::skip_retries),
-    }
-    RedriveDeadLetters {
-        permissions: |r| permissions::redrive(r),
-        audit: |r| {
-            let name = if r.only_group.is_empty() { &r.group } else { &r.only_group };
-            Change::group("RedriveDeadLetters", Subject::Task, name)
-        },
-        // A retry would exceed the maximum, and would not count the first attempt.
-        is_idempotent: |_| false,
-        route: custom(AdminFanout::redrive_dead_letters),
-    }
-    ResendDeadLetters {
-        permissions: |r| [Permission::group(&r.group, UPDATE)],
-        audit: |r| Change::group("ResendDeadLetters", Subject::Task, &r.group),
-        // A retry would not count the dead letters of the first attempt.
-        is_idempotent: |_| false,
-        route: custom(AdminFanout::resend_dead_letters),
+    ApplyOperation {
+        permissions: |r| Declaration::of(r.operation.as_ref()).permissions(false),
+        filter: filters::applied,
+        audit: |r| Declaration::of(r.operation.as_ref()).into_change(),
+        is_idempotent: |r| r.is_idempotent(),
+        lists_all: |r| Declaration::of(r.operation.as_ref()).lists_all,
+        route: custom(AdminFanout::apply),
     }
 }
 
@@ -321,25 +275,6 @@ declare! {
         permissions: |r| [Permission::topic(&r.topic, PUB)],
         limit: Limit { bytes: 24 * MIB, entries: 4 * import::MESSAGES },
         route: custom(AdminFanout::import),
-    }
-    ResendMessage {
-        permissions: |r| {
-            [Permission::group(&r.group, UPDATE), Permission::topic(&r.topic, SUB.or(GET))]
-        },
-        audit: |r| Change::group("ResendMessage", Subject::Task, &r.group),
-        // Each attempt delivers the message once more.
-        is_idempotent: |_| false,
-        route: custom(AdminFanout::resend),
-    }
-    PurgeMessages {
-        permissions: |r| [Permission::topic(&r.topic, DELETE)],
-        audit: |r| {
-            let change = Change::new("PurgeMessages", Subject::Task, "Topic", &r.topic);
-            Vec::from_iter((!r.dry_run).then_some(change))
-        },
-        // A retry would not count the messages that the first attempt deleted.
-        is_idempotent: |r| r.dry_run,
-        route: custom(AdminFanout::purge),
     }
     ListTimers {
         permissions: |r| [Permission::topic(&r.topic, GET)],

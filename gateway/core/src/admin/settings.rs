@@ -39,6 +39,18 @@ impl AdminFanout {
         Ok(ChangeResponse::default())
     }
 
+    /// A broker group that does not confirm the deletion keeps what it has, until it is repeated.
+    async fn delete(&self, caller: &Caller, deletion: Change) -> Result<ChangeResponse, Error> {
+        let request = ChangeRequest { change: Some(deletion) };
+        let mut answers =
+            self.call_each::<calls::Change>(caller, self.groups(caller).await?, request).await;
+        answers.retain(|(_, answer)| !answer.as_ref().is_ok_and(|response| response.absent));
+
+        let absent = answers.is_empty();
+        let responses = Responses::of(answers, |response| response.error.take());
+        Ok(ChangeResponse { error: responses.error_of_change(), absent })
+    }
+
     /// The time is a high enough version, unless an access point whose clock is ahead has made the
     /// last change. A leader then rejects it, and only then are the stored quotas read.
     async fn put_quota(&self, caller: &Caller, mut quota: Quota) -> Result<(), Error> {
@@ -53,12 +65,7 @@ impl AdminFanout {
             }
         }
 
-        let Some(mut error) = responses.error() else { return Ok(()) };
-
-        if !responses.succeeded.is_empty() {
-            error.message.push_str("; the other broker groups have the quota");
-        }
-        Err(error)
+        responses.error_of_change().map_or(Ok(()), Err)
     }
 
     async fn write_quota(
@@ -92,7 +99,8 @@ impl AdminFanout {
         let groups = chosen(&groups, named)?;
         let request = ChangeRequest { change: Some(Change::PutLiveSetting(setting)) };
         let responses = self.call_each::<calls::Change>(caller, groups, request).await;
-        Responses::of(responses, |response| response.error.take()).error().map_or(Ok(()), Err)
+        let responses = Responses::of(responses, |response| response.error.take());
+        responses.error_of_change().map_or(Ok(()), Err)
     }
 
     /// Applies one change in one broker group.

@@ -49,8 +49,11 @@ impl TopicVersions {
         match unreachable {
             None => Ok(()),
             Some((name, error)) => {
-                let message = format!("nothing was changed anywhere: {name}: {}", error.message);
-                Err(Error { fate: Fate::NotDone.into(), message, ..Default::default() })
+                let error = Error::of_brokers([(name.as_str(), error)], Vec::new());
+                Err(Error {
+                    fate: Fate::NotDone.into(),
+                    ..error.unwrap_or_default().before_any_change()
+                })
             }
         }
     }

@@ -128,6 +128,7 @@ pub(crate) fn classify(status: &Status) -> Failure {
         }
         _ if transport => Failure::Broken,
         Code::Unauthenticated => Failure::Unauthenticated { message: status.message().to_owned() },
+        Code::Unimplemented => Failure::Unimplemented,
         _ => Failure::Fatal { message: format!("{:?}: {}", status.code(), status.message()) },
     }
 }

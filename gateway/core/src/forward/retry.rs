@@ -27,6 +27,8 @@ pub enum Failure {
     TimedOut,
     /// The node did not authenticate the caller, and applied nothing.
     Unauthenticated { message: String },
+    /// The node runs a release that lacks the call.
+    Unimplemented,
     /// The node returned an error that is not retryable.
     Fatal { message: String },
 }
@@ -194,6 +196,10 @@ impl Attempts {
             Failure::Unauthenticated { message } => {
                 let group = self.group.clone();
                 return Next::GiveUp(self.rejected(Refusal::Unauthenticated { group, message }));
+            }
+            Failure::Unimplemented => {
+                let group = self.group.clone();
+                return Next::GiveUp(self.rejected(Refusal::EarlierRelease { group }));
             }
             Failure::Fatal { message } => {
                 return Next::GiveUp(Refusal::Upstream { group: self.group.clone(), message });

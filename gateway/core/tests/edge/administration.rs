@@ -7,13 +7,14 @@ use gateway_core::{AdminFanout, AdminSwitch, SharedDirectory, transport::Transpo
 use proto::{
     TransactionId,
     admin::{
-        ChangeRequest, ClusterStatusRequest, DescribeTopicRequest, Error, GroupConfig,
-        GroupProgressRequest, ListConnectionsRequest, ListGroupsRequest, ListInFlightRequest,
-        ListQuotasRequest, ListTimersRequest, ListTopicsRequest, ListTransactionsRequest,
-        LiveSetting, PurgeMessagesRequest, PutGroupRequest, PutTopicRequest, QueryMessagesRequest,
-        Quota, RedriveDeadLettersRequest, ResendDeadLettersRequest, ResetOffsetsRequest,
-        ResolveTransactionRequest, RetireTopic, SwitchGroup, TierStatusRequest, TopicConfig,
-        TrackMessageRequest, admin_server::Admin, change_request::Change, error::Fate,
+        ApplyOperationRequest, ChangeRequest, ClusterStatusRequest, DeadLetterPlace,
+        DescribeTopicRequest, Error, GroupConfig, GroupProgressRequest, ListConnectionsRequest,
+        ListGroupsRequest, ListInFlightRequest, ListQuotasRequest, ListTimersRequest,
+        ListTopicsRequest, ListTransactionsRequest, LiveSetting, PurgeMessages, PutGroupRequest,
+        PutTopicRequest, QueryMessagesRequest, Quota, RedriveDeadLetters, ResendDeadLetters,
+        ResetOffsets, ResolveTransactionRequest, RetireTopic, SwitchGroup, TierStatusRequest,
+        TopicConfig, TrackMessageRequest, admin_server::Admin, change_request::Change, error::Fate,
+        operation::Kind,
     },
 };
 use tonic::Request;
@@ -113,9 +114,11 @@ async fn a_change_that_may_have_been_made_is_not_called_refused() {
 async fn a_redrive_with_an_unknown_outcome_is_not_retried() {
     let (directory, a, b) = two_groups().await;
     let admin = fanout(directory);
-    let request =
-        RedriveDeadLettersRequest { group: "unsure".into(), max: 2, ..Default::default() };
-    let response = admin.redrive_dead_letters(Request::new(request)).await.expect("a response");
+    let request = RedriveDeadLetters { group: "unsure".into(), max: 2, ..Default::default() };
+    let response = admin
+        .apply_operation(Request::new(Kind::RedriveDeadLetters(request).into()))
+        .await
+        .expect("a response");
     assert_eq!(response.into_inner().error.expect("an error").fate(), Fate::Unknown);
     assert_eq!(a.recorded().counting_calls, 1);
     assert_eq!(b.recorded().counting_calls, 1);
@@ -126,8 +129,11 @@ async fn a_purge_with_an_unknown_outcome_is_not_retried() {
     let (directory, a, _b) = two_groups().await;
     a.scripted.state().topics = vec![topic("unsure", &["broker-a"])];
     let admin = fanout(directory);
-    let request = PurgeMessagesRequest { topic: "unsure".into(), ..Default::default() };
-    let response = admin.purge_messages(Request::new(request)).await.expect("a response");
+    let request = PurgeMessages { topic: "unsure".into(), ..Default::default() };
+    let response = admin
+        .apply_operation(Request::new(Kind::PurgeMessages(request).into()))
+        .await
+        .expect("a response");
     assert_eq!(response.into_inner().error.expect("an error").fate(), Fate::Unknown);
     assert_eq!(a.recorded().counting_calls, 1);
 }
@@ -136,12 +142,14 @@ async fn a_purge_with_an_unknown_outcome_is_not_retried() {
 async fn a_resend_with_an_unknown_outcome_is_not_retried() {
     let (directory, a, _b) = two_groups().await;
     let admin = fanout(directory);
-    let request = ResendDeadLettersRequest {
+    let request = ResendDeadLetters {
         group: "unsure".into(),
-        broker_name: "broker-a".into(),
-        ..Default::default()
+        letters: vec![DeadLetterPlace { broker_name: "broker-a".into(), offset: 0 }],
     };
-    let response = admin.resend_dead_letters(Request::new(request)).await.expect("a response");
+    let response = admin
+        .apply_operation(Request::new(Kind::ResendDeadLetters(request).into()))
+        .await
+        .expect("a response");
     assert_eq!(response.into_inner().error.expect("an error").fate(), Fate::Unknown);
     assert_eq!(a.recorded().counting_calls, 1);
 }
@@ -238,17 +246,18 @@ async fn no_answer_is_silently_partial() {
         };
     }
     let topic = || "orders".to_owned();
+    let reset = ResetOffsets { topic: topic(), ..Default::default() };
     missing! {
         list_topics(ListTopicsRequest {}),
         describe_topic(DescribeTopicRequest { topic: topic() }),
         list_groups(ListGroupsRequest {}),
         group_progress(GroupProgressRequest::default()),
-        redrive_dead_letters(RedriveDeadLettersRequest::default()),
+        apply_operation(ApplyOperationRequest::from(Kind::RedriveDeadLetters(RedriveDeadLetters::default()))),
         list_connections(ListConnectionsRequest {}),
         list_quotas(ListQuotasRequest {}),
         list_transactions(ListTransactionsRequest::default()),
         list_timers(ListTimersRequest { topic: topic(), ..Default::default() }),
-        reset_offsets(ResetOffsetsRequest { topic: topic(), ..Default::default() }),
+        apply_operation(ApplyOperationRequest::from(Kind::ResetOffsets(reset))),
         query_messages(QueryMessagesRequest { topic: topic(), ..Default::default() }),
     }
     let at_b = TrackMessageRequest {

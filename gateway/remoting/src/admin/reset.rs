@@ -2,11 +2,11 @@
 
 use gateway_core::status::remoting::Rejection;
 use proto::{
-    admin::{ListGroupsRequest, QueueReset, ResetOffsetsRequest, reset_offsets_request::To},
+    admin::{ResetOffsets, error::Cause, operation::Kind, reset_offsets::To},
     remoting::json::offset_table,
 };
 
-use super::{admin, message_queue};
+use super::{message_queue, request};
 use crate::call::{Call, Outcome, success};
 
 /// Resets offsets on the server. `isForce` has no effect then, as in RocketMQ.
@@ -27,30 +27,27 @@ pub(crate) async fn reset(call: &mut Call) -> Outcome {
         }
         time.map_or(To::End(true), To::TimeMs)
     };
-    let request = ResetOffsetsRequest {
+    let reset = ResetOffsets {
         group: call.required("group")?,
         topic: topic.to_string(),
         broker_name: call.broker_group().await?.to_string(),
         queue_id,
         to: Some(to),
     };
-    let queues = match reset_queues(call, request).await {
-        Ok(queues) => queues,
-        Err(failure) if failure.is_transient() || failure.is_forbidden() => {
-            return Err(failure);
+
+    let request = request(call, Kind::ResetOffsets(reset).into()).await?;
+    let response = call.server.admin.apply_operation(request).await?.into_inner();
+    if let Some(error) = response.error {
+        if error.cause() == Cause::GroupNotFound {
+            return Err(Rejection::group_not_found(error.message));
         }
-        // The admin service has one code for all refusals.
-        Err(refusal) => {
+        if error.cause() == Cause::TopicNotFound {
             call.server.leaders.find_topic(&call.caller, &topic).await?;
-            let is_unknown = group_exists(call).await == Ok(false);
-            return Err(if is_unknown {
-                Rejection::group_not_found(refusal.remark)
-            } else {
-                refusal
-            });
         }
-    };
-    let entries = queues.into_iter().map(|queue| {
+        return Err(error.into());
+    }
+
+    let entries = response.outcomes.into_iter().flat_map(|outcome| outcome.queues).map(|queue| {
         (message_queue(topic.as_str(), queue.broker_name, queue.queue_id), queue.to_offset.into())
     });
     Ok(success().with_body(offset_table(entries)))
@@ -64,16 +61,4 @@ fn mistaken_time(number: u64) -> Option<&'static str> {
         19_700_101_000_000..22_000_101_000_000 => Some("yyyyMMddHHmmss"),
         _ => None,
     }
-}
-
-async fn reset_queues(
-    call: &mut Call,
-    request: ResetOffsetsRequest,
-) -> Result<Vec<QueueReset>, Rejection> {
-    Ok(admin!(call, admin.reset_offsets, request).queues)
-}
-
-async fn group_exists(call: &mut Call) -> Result<bool, Rejection> {
-    let groups = admin!(call, admin.list_groups, ListGroupsRequest {}).groups;
-    Ok(groups.iter().any(|config| config.group == call.text("group")))
 }

@@ -93,7 +93,11 @@ fn shown_resource(resource: &str) -> String {
 }
 
 async fn change(call: &mut Call, name: String, change: Change) -> Outcome {
-    admin!(call, users.change_user, ChangeUserRequest { name, change: Some(change) });
+    admin!(
+        call,
+        users.change_user,
+        ChangeUserRequest { name, change: Some(change), dry_run: false }
+    );
     Ok(success())
 }
 

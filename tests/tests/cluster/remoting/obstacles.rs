@@ -1,4 +1,4 @@
-//! `consumerProgress` says why a consumer group is not getting messages.
+//! `consumerProgress` says what holds up the messages of a consumer group.
 
 use std::fs;
 

@@ -5,6 +5,7 @@ use proto::admin::{self, change_request::Change};
 use proto::remoting::Frame;
 use tests::classic::Connection;
 use tests::cluster::{CATCH_UP, ELECTION};
+use tests::operation;
 use tests::{Cluster, eventually};
 
 use super::messages::{Record, records};
@@ -82,9 +83,7 @@ async fn retries_store_no_body_and_survive_the_leader() {
     let letter = arrives(&mut consumer, LETTERS, 0).await;
     letter.assert_retry_of(&sent, 3);
 
-    let redrive = admin::RedriveDeadLettersRequest { group: GROUP.into(), ..Default::default() };
-    let rpc = cluster.nameservers[0].rpc();
-    rpc.admin().redrive_dead_letters(redrive).await.expect("a response");
+    assert_eq!(operation::redrive(&cluster.nameservers[0].rpc(), GROUP).await, 1);
     arrives(&mut consumer, RETRIES, 2).await.assert_retry_of(&sent, 3);
     let grown = metric(&cluster, "raftmq_log_end_offset").await - before;
     eprintln!("two retries, a dead letter, a redrive and an election took {grown} bytes of log");

@@ -1,8 +1,8 @@
 //! Calls that name a consumer group of the caller, and another tenant's topic.
 
 use proto::admin::{
-    ForgetTopicRequest, GroupProgressRequest, ListHandoversRequest, ReleaseHandoverRequest,
-    ReleaseRolloutRequest,
+    ApplyOperationRequest, GroupProgressRequest, GroupTopic, ListHandoversRequest,
+    PlanOperationRequest, operation::Kind,
 };
 use proto::remoting::Frame;
 use serde_json::json;
@@ -42,18 +42,17 @@ async fn a_right_on_the_consumer_group_does_not_reach_a_foreign_topic() {
     for (topic, is_refused) in [("foreign", true), ("own", false)] {
         let progress = GroupProgressRequest { group: "billing".into(), topic: topic.into() };
         let list = ListHandoversRequest { group: "billing".into(), topic: topic.into() };
-        let release = ReleaseHandoverRequest { group: "billing".into(), topic: topic.into() };
-        let release_rollout =
-            ReleaseRolloutRequest { group: "billing".into(), topic: topic.into() };
-        let forget =
-            ForgetTopicRequest { group: "billing".into(), topic: topic.into(), dry_run: true };
-
+        let names = GroupTopic { group: "billing".into(), topic: topic.into() };
+        let release = ApplyOperationRequest::from(Kind::ReleaseHandover(names.clone()));
+        let release_rollout = ApplyOperationRequest::from(Kind::ReleaseRollout(names.clone()));
+        let operation = Some(Kind::ForgetTopic(names).into());
+        let forget = PlanOperationRequest { operation, ..Default::default() };
         let failures = [
-            admin.forget_topic(forget).await.err(),
+            admin.plan_operation(forget).await.err(),
             admin.group_progress(progress).await.err(),
             admin.list_handovers(list).await.err(),
-            admin.release_handover(release).await.err(),
-            admin.release_rollout(release_rollout).await.err(),
+            admin.apply_operation(release).await.err(),
+            admin.apply_operation(release_rollout).await.err(),
         ];
         for failure in failures {
             let text = failure.map(|status| status.message().to_owned()).unwrap_or_default();

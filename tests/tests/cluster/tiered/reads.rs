@@ -1,12 +1,14 @@
 //! Every kind of read, across the boundary between offloaded and local messages.
 
 use jepsen::Message;
-use proto::admin::{self, query_messages_request::By, reset_offsets_request::To};
+use proto::admin::operation::Kind;
+use proto::admin::{self, query_messages_request::By, reset_offsets::To};
 use proto::remoting::Frame;
 use proto::v2;
 use tests::classic::Connection;
 use tests::cluster::CATCH_UP;
 use tests::eventually;
+use tests::operation;
 use tests::producer::id_of;
 
 use super::steps::{BROKER, POLL, QUEUES, TOPIC, assert_all, number, pulls};
@@ -136,13 +138,16 @@ async fn a_reset_by_time_finds_the_exact_offsets() {
     site.receives("billing", 0..120, 1).await;
     for n in [100, 80, 61, 40, 18, 0] {
         let time = stored[n].stored_ms;
-        let reset = call!(site.reset_offsets(ResetOffsetsRequest {
+        let reset = admin::ResetOffsets {
             group: "billing".into(),
             topic: TOPIC.into(),
             to: Some(To::TimeMs(time)),
-        }));
+            ..Default::default()
+        };
+        let reset =
+            operation::apply(&site.cluster.nameservers[0].rpc(), Kind::ResetOffsets(reset)).await;
         let first = stored.partition_point(|it| it.stored_ms < time) as u64;
-        assert_eq!(reset.unwrap().queues.iter().map(|it| it.to_offset).sum::<u64>(), first);
+        assert_eq!(operation::queues(reset).iter().map(|it| it.to_offset).sum::<u64>(), first);
         site.receives("billing", first..120, 1).await;
     }
     site.cluster.finish().await;

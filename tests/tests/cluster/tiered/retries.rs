@@ -35,9 +35,7 @@ async fn has_dead_letters(site: &Site, expected: Vec<u64>) {
 }
 
 async fn redrive(site: &Site) -> u64 {
-    call!(site.redrive_dead_letters(RedriveDeadLettersRequest { group: GROUP.into() }))
-        .unwrap()
-        .count
+    tests::operation::redrive(&site.cluster.nameservers[0].rpc(), GROUP).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,10 +15,10 @@ pub(super) fn list(broker: &Broker) -> ListConnectionsResponse {
     let classic = classic_members(broker);
     let clients = broker.clients.registry();
     let now = Instant::now();
-    connections.extend(clients.iter().map(|(id, client)| connection(id, client, now)));
+    connections.extend(clients.connected().map(|(id, client)| connection(id, client, now)));
     connections.sort_by(|a, b| a.client_id.cmp(&b.client_id));
     let grpc = clients
-        .iter()
+        .connected()
         .filter_map(|(id, client)| Some((client.group.as_ref()?, id, &client.topics)));
     let mut groups = BTreeMap::<_, BTreeMap<_, _>>::new();
     for (group, id, topics) in

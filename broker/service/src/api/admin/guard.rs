@@ -85,27 +85,19 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 27] = [
-        "/raftmq.admin.v1.Admin/ForgetTopic",
-        "/raftmq.admin.v1.Admin/SkipRetries",
-        "/raftmq.admin.v1.Admin/ReleaseHandover",
-        "/raftmq.admin.v1.Admin/ReleaseRollout",
+    const GUARDED: [&str; 19] = [
+        "/raftmq.admin.v1.Admin/ApplyOperation",
         "/raftmq.admin.v1.Admin/SkipTierObject",
         "/raftmq.admin.v1.Admin/AdoptTierObjects",
-        "/raftmq.admin.v1.Admin/ResendDeadLetters",
         "/raftmq.admin.v1.Admin/PutGroupOptions",
         "/raftmq.admin.v1.Admin/UpdateTopic",
         "/raftmq.admin.v1.Admin/PutAttributes",
         "/raftmq.admin.v1.Admin/AlterSpec",
-        "/raftmq.admin.v1.Admin/ResendMessage",
-        "/raftmq.admin.v1.Admin/PurgeMessages",
         "/raftmq.admin.v1.Admin/PutTopic",
         "/raftmq.admin.v1.Admin/PutGroup",
-        "/raftmq.admin.v1.Admin/RedriveDeadLetters",
         "/raftmq.admin.v1.Admin/Change",
         "/raftmq.admin.v1.Admin/TransferLeader",
         "/raftmq.admin.v1.Admin/ResolveTransaction",
-        "/raftmq.admin.v1.Admin/ResetOffsets",
         "/raftmq.admin.v1.Admin/ChangeMembership",
         "/raftmq.admin.v1.Admin/Drain",
         "/raftmq.admin.v1.Admin/MakeSnapshot",
@@ -116,7 +108,8 @@ mod tests {
     ];
 
     /// Calls of these services that need no token: they only read, or do what any client can.
-    const OPEN: [&str; 46] = [
+    const OPEN: [&str; 47] = [
+        "PlanOperation",
         "QueryTraces",
         "ListSubscriptions",
         "ListSubscription",

@@ -1,8 +1,6 @@
-//! The admin RPCs of hand-overs.
+//! The admin RPC of hand-overs.
 
-use proto::admin::{
-    ListHandoversRequest, ListHandoversResponse, ReleaseHandoverRequest, ReleaseHandoverResponse,
-};
+use proto::admin::{ListHandoversRequest, ListHandoversResponse};
 
 use super::local::deadline;
 use crate::{operations::Broker, replica::Error};
@@ -17,13 +15,4 @@ pub(super) async fn list(
         return Err(Error::BadSetting { field: "topic", why: "is required without a group" });
     }
     broker.handover.list(topic.as_ref(), group.as_ref(), deadline()).await
-}
-
-pub(super) async fn release(
-    broker: &Broker,
-    request: ReleaseHandoverRequest,
-) -> Result<ReleaseHandoverResponse, Error> {
-    let release =
-        broker.handover.release(request.group.parse()?, request.topic.parse()?, deadline());
-    Ok(ReleaseHandoverResponse { released: release.await?, ..Default::default() })
 }

@@ -1,28 +1,13 @@
-//! The consumer groups that hold messages past their retention time, and the RPC that ends a hold.
+//! The consumer groups that hold messages past their retention time.
 
 use std::collections::BTreeMap;
 
-use proto::admin::{ForgetTopicRequest, ForgetTopicResponse, GroupStats, RetentionHold};
+use proto::admin::{GroupStats, RetentionHold};
 use proto::{ConsumerGroup, Topic};
 
-use super::local::deadline;
 use crate::machine::dead_letter_topic;
 use crate::operations::Broker;
 use crate::operations::retention::Hold;
-use crate::replica::Error;
-
-pub(super) async fn forget_topic(
-    broker: &Broker,
-    request: ForgetTopicRequest,
-) -> Result<ForgetTopicResponse, Error> {
-    let group = request.group.parse()?;
-    let topic = request.topic.parse()?;
-    let unread = broker.retention.forget_topic(&group, &topic, request.dry_run, deadline()).await?;
-
-    let mut response = ForgetTopicResponse::default();
-    response.unread.extend(unread.map(|count| (broker.name().to_string(), count)));
-    Ok(response)
-}
 
 pub(super) fn of_topic(broker: &Broker, topic: &Topic) -> Vec<RetentionHold> {
     broker.retention.holds_of(topic).iter().map(to_wire).collect()

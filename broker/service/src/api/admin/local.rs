@@ -57,12 +57,16 @@ pub(crate) fn to_wire_error(error: &Error) -> Result<WireError, Status> {
     if let Err(missed) = status::for_client(error) {
         return Err(gateway_core::status::refusal(&missed));
     }
+    Ok(to_wire(error))
+}
+
+pub(super) fn to_wire(error: &Error) -> WireError {
     let fate = match error.outcome() {
         ErrorOutcome::Rejected => WireFate::Rejected,
         ErrorOutcome::NotDone => WireFate::NotDone,
         ErrorOutcome::Unknown => WireFate::Unknown,
     };
-    Ok(WireError { fate: fate.into(), message: error.to_string(), cause: error.cause().into() })
+    WireError::new(fate, error.cause(), error.to_string())
 }
 
 pub(crate) fn deadline() -> Instant {

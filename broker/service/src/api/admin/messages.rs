@@ -1,18 +1,16 @@
-//! The admin RPCs that scan, import, resend and purge messages, and read pending ones.
+//! The admin RPCs that scan and import messages, and read pending ones.
 
 use std::sync::Arc;
 
 use proto::admin::{
     BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, ImportMessagesRequest,
-    ImportMessagesResponse, PendingMessage, PurgeMessagesRequest, PurgeMessagesResponse,
-    ReadPendingRequest, ReadPendingResponse, ResendMessageRequest, ResendMessageResponse,
+    ImportMessagesResponse, PendingMessage, ReadPendingRequest, ReadPendingResponse,
     ScanMessagesRequest, ScanMessagesResponse,
 };
-use proto::{Filter, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId};
+use proto::{Filter, Queue, QueueId, Timestamp, Topic, TransactionId};
 
 use super::local::deadline;
 use super::queries::{end, most, stored};
-use crate::machine::dead_letters::ResendMessage;
 use crate::machine::{EntryKind, QuotaTarget, TimerId};
 use crate::operations::queries::{Browse, Pending};
 use crate::operations::send::Imports;
@@ -105,29 +103,6 @@ pub(super) async fn import(
     response.quota_messages_per_second = quota.messages_per_second;
     response.quota_bytes_per_second = quota.bytes_per_second;
     Ok(response)
-}
-
-pub(super) async fn resend(
-    broker: &Broker,
-    request: ResendMessageRequest,
-) -> Result<ResendMessageResponse, Error> {
-    let resend = ResendMessage {
-        group: request.group.parse()?,
-        topic: request.topic.parse()?,
-        queue: QueueId(request.queue_id),
-        offset: QueueOffset(request.offset),
-    };
-    broker.dead_letters.resend_message(resend, deadline()).await?;
-    Ok(ResendMessageResponse::default())
-}
-
-pub(super) async fn purge(
-    broker: &Broker,
-    request: PurgeMessagesRequest,
-) -> Result<PurgeMessagesResponse, Error> {
-    let topic: Topic = request.topic.parse()?;
-    let before = Timestamp(request.before_ms);
-    broker.retention.purge(&topic, before, request.dry_run, deadline()).await
 }
 
 pub(super) async fn read_pending(

@@ -68,7 +68,7 @@ pub(super) async fn clients(
     let mut response = DescribeClientsResponse { is_supported: true, ..Default::default() };
     if request.group.is_empty() {
         let registry = broker.clients.registry();
-        let producers = registry.iter().filter(|(_, client)| client.group.is_none());
+        let producers = registry.connected().filter(|(_, client)| client.group.is_none());
         response.clients = describe_grpc(producers);
         drop(registry);
 
@@ -76,7 +76,7 @@ pub(super) async fn clients(
         return Ok(response);
     }
     let group: ConsumerGroup = request.group.parse()?;
-    response.clients = describe_grpc(broker.clients.registry().members(&group));
+    response.clients = describe_grpc(broker.clients.registry().connected_members(&group));
     response.is_absent = broker.view().consumer_group(&group).is_none();
     let rates = broker.replica.metrics.rates().delivery_rates(&group).into_iter();
     response.deliveries_per_second = rates.map(|(topic, rate)| (topic.to_string(), rate)).collect();

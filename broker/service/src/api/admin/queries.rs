@@ -1,54 +1,23 @@
 //! Wire conversions of the admin RPCs for offsets, messages, timers and transactions.
 
 use proto::admin::query_messages_request::{By, Reading as WireReading};
-use proto::admin::reset_offsets_request::To;
 use proto::admin::{
     ListTimersRequest, ListTimersResponse, ListTransactionsRequest, ListTransactionsResponse,
-    MessageTrack, QueryMessagesRequest, QueryMessagesResponse, QueueProgress, QueueReset,
-    ResendDeadLettersRequest, ResendDeadLettersResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-    SearchTierRequest, SearchTierResponse, StoredMessage, Timer, TimerPlace, TimerStretch,
-    TrackMessageRequest, TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse,
-    Transaction, message_track,
+    MessageTrack, QueryMessagesRequest, QueryMessagesResponse, QueueProgress, SearchTierRequest,
+    SearchTierResponse, StoredMessage, Timer, TimerPlace, TimerStretch, TrackMessageRequest,
+    TrackMessageResponse, TrackRetriesRequest, TrackRetriesResponse, Transaction, message_track,
 };
-use proto::{
-    BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId,
-};
+use proto::{BrokerName, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId};
 
 use super::local::{LocalAdmin, deadline};
 use crate::machine::{self, Backlog, Consumption, TimerId};
 use crate::operations::queries::{Found, Track};
 use crate::operations::timers::{ListedTimer, TimerSpan};
 use crate::operations::transactions::ListedTransaction;
-use crate::operations::{MessageQuery, OffsetSpec, Query};
+use crate::operations::{MessageQuery, Query};
 use crate::replica::{Error, ReadConsistency};
 
 impl LocalAdmin {
-    pub(super) async fn reset(
-        &self,
-        request: ResetOffsetsRequest,
-    ) -> Result<ResetOffsetsResponse, Error> {
-        let group: ConsumerGroup = request.group.parse()?;
-        let topic: Topic = request.topic.parse()?;
-        let why = "must be begin, end, a time or an offset";
-        let spot = match request.to {
-            Some(To::Begin(_)) => OffsetSpec::Begin,
-            Some(To::End(_)) => OffsetSpec::End,
-            Some(To::TimeMs(ms)) => OffsetSpec::Time(Timestamp(ms)),
-            Some(To::Offset(offset)) => OffsetSpec::Offset(QueueOffset(offset)),
-            None => return Err(Error::BadSetting { field: "to", why }),
-        };
-        let queue = request.queue_id.map(QueueId);
-        let reset = self
-            .broker()
-            .offsets
-            .reset_offsets(group.clone(), topic.clone(), queue, spot, deadline())
-            .await?;
-        self.broker().offsets.reset_lock_holders(group, topic, &reset);
-        let name = self.broker().name();
-        let queues = reset.iter().map(|reset| queue_reset(name, reset)).collect();
-        Ok(ResetOffsetsResponse { error: None, queues })
-    }
-
     pub(super) async fn query(
         &self,
         request: QueryMessagesRequest,
@@ -88,21 +57,6 @@ impl LocalAdmin {
         let offset = QueueOffset(request.offset);
         Ok(TrackRetriesResponse {
             tracks: self.broker().queries.track_retries(queue, offset, deadline()).await?,
-            ..Default::default()
-        })
-    }
-
-    pub(super) async fn resend(
-        &self,
-        request: ResendDeadLettersRequest,
-    ) -> Result<ResendDeadLettersResponse, Error> {
-        let group = request.group.parse()?;
-        Ok(ResendDeadLettersResponse {
-            count: self
-                .broker()
-                .dead_letters
-                .resend_dead_letters(group, &request.offsets, deadline())
-                .await?,
             ..Default::default()
         })
     }
@@ -238,16 +192,6 @@ fn timer(listed: &ListedTimer) -> Timer {
     }
 }
 
-fn queue_reset(name: &BrokerName, reset: &machine::QueueReset) -> QueueReset {
-    QueueReset {
-        broker_name: name.to_string(),
-        queue_id: reset.queue.0,
-        from_offset: reset.from.0,
-        to_offset: reset.to.0,
-        ended: reset.ended,
-    }
-}
-
 pub(super) fn stored(name: &BrokerName, found: Found) -> StoredMessage {
     StoredMessage {
         broker_name: name.to_string(),
@@ -268,6 +212,7 @@ fn track(track: &Track) -> MessageTrack {
     let group = track.group.to_string();
     let (state, since_ms, due_ms, attempt) = match track.consumption {
         Consumption::Consumed if track.unwanted => (State::Filtered, 0, 0, 0),
+        Consumption::Consumed if track.is_skipped => (State::Skipped, 0, 0, 0),
         Consumption::Consumed => (State::Consumed, 0, 0, 0),
         Consumption::Waiting => (State::NotConsumed, 0, 0, 0),
         Consumption::InFlight { since, due, attempt } => (State::InFlight, since.0, due.0, attempt),

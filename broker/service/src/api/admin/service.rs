@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use gateway_core::Caller;
 use proto::admin::admin_server::Admin;
-use proto::admin::error::Fate as WireFate;
+use proto::admin::error::{Cause, Fate};
 // This service implements every RPC, and so names all of their messages.
 use proto::admin::{Error as WireError, *};
 use proto::{ConsumerGroup, Topic};
@@ -12,668 +12,301 @@ use raft::NodeId;
 use tonic::{Request, Response, Status};
 
 use super::local::{LocalAdmin, deadline, to_wire_error};
-use super::respond::respond;
 use super::topics::{describe, placement_to, spec_of, topic_info};
-use super::{changes, connections, holds, lite, membership, monitoring, node, queues, stats};
-use super::{
-    groups, handovers, messages, queries, retries, rollouts, specs, subscriptions, tier, traces,
-};
-use crate::machine::{self, SettingKey};
+use super::{changes, connections, lite, membership, monitoring, node, operations, queues, stats};
+use super::{groups, handovers, messages, queries, specs, subscriptions, tier, traces};
+use crate::machine::{SettingKey, Verdict};
 use crate::monitoring::Rpc;
+use crate::replica::Error;
 
-#[tonic::async_trait]
-impl Admin for LocalAdmin {
-    async fn put_topic(
-        &self,
-        request: Request<PutTopicRequest>,
-    ) -> Result<Response<PutTopicResponse>, Status> {
-        self.leading()?;
-        let outcome = async {
-            let spec = spec_of(request.into_inner())?;
-            self.broker.catalog.put_topic(spec, deadline()).await
+/// Implements the service. A row under `on_leader` has a `Result` of the response and an [`Error`],
+/// which goes into the response's `error`. A row under `as_is` has the result of the RPC itself.
+macro_rules! service {
+    (
+        |$this:ident, $broker:ident, $request:ident|
+        on_leader { $($rpc:ident($input:ident) -> $output:ident = $body:expr;)* }
+        as_is { $($raw_rpc:ident($raw_input:ident) -> $raw_output:ident = $raw_body:expr;)* }
+    ) => {
+        #[tonic::async_trait]
+        #[allow(unused_variables, reason = "a row uses only some of the three names")]
+        impl Admin for LocalAdmin {
+            $(async fn $rpc(&self, $request: Request<$input>) -> Result<Response<$output>, Status> {
+                self.leading()?;
+                let $this = self;
+                let $broker = &self.broker;
+
+                let result: Result<$output, Error> = async move { $body }.await;
+                result.map(Response::new).or_else(|error| {
+                    let mut response = $output::default();
+                    response.error.replace(to_wire_error(&error)?);
+                    Ok(Response::new(response))
+                })
+            })*
+
+            $(async fn $raw_rpc(
+                &self,
+                $request: Request<$raw_input>,
+            ) -> Result<Response<$raw_output>, Status> {
+                let $this = self;
+                let $broker = &self.broker;
+                Ok(Response::new($raw_body))
+            })*
+        }
+    };
+}
+
+service! {
+    |this, broker, request|
+    on_leader {
+        alter_spec(AlterSpecRequest) -> AlterSpecResponse =
+            specs::alter(broker, request.into_inner()).await;
+        list_specs(ListSpecsRequest) -> ListSpecsResponse =
+            specs::respond(broker, request.into_inner()).await;
+        change(ChangeRequest) -> ChangeResponse = {
+            let changed = changes::change(broker, request.into_inner(), deadline()).await?;
+            Ok(ChangeResponse { error: None, absent: !changed })
         };
-        Ok(Response::new(match outcome.await {
-            Ok(config) => PutTopicResponse {
-                error: None,
-                version: config.version,
-                placement: placement_to(&config.placement),
-            },
-            Err(error) => {
-                PutTopicResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
-            }
-        }))
-    }
+        put_attributes(PutAttributesRequest) -> PutAttributesResponse = {
+            lite::put_attributes(broker, request.into_inner().attributes.unwrap_or_default()).await?;
+            Ok(PutAttributesResponse::default())
+        };
+        list_attributes(ListAttributesRequest) -> ListAttributesResponse = {
+            let attributes = lite::list_attributes(broker, request.into_inner()).await?;
+            Ok(ListAttributesResponse { error: None, attributes })
+        };
 
-    async fn update_topic(
-        &self,
-        request: Request<UpdateTopicRequest>,
-    ) -> Result<Response<UpdateTopicResponse>, Status> {
-        self.leading()?;
-        let outcome = async {
+        put_topic(PutTopicRequest) -> PutTopicResponse = {
+            let config = broker.catalog.put_topic(spec_of(request.into_inner())?, deadline()).await?;
+            let placement = placement_to(&config.placement);
+            Ok(PutTopicResponse { error: None, version: config.version, placement })
+        };
+        update_topic(UpdateTopicRequest) -> UpdateTopicResponse = {
             let request = request.into_inner();
             let counts = queues::counts(&request)?;
             let spec = spec_of(request.route.unwrap_or_default())?;
             let options = request.options.unwrap_or_default();
-            self.broker.catalog.put_queues(spec, Some(counts), options, deadline()).await
+            broker.catalog.put_queues(spec, Some(counts), options, deadline()).await?;
+            Ok(UpdateTopicResponse::default())
         };
-        Ok(Response::new(UpdateTopicResponse {
-            error: outcome.await.err().as_ref().map(to_wire_error).transpose()?,
-            ..Default::default()
-        }))
-    }
-
-    async fn list_queue_configs(
-        &self,
-        request: Request<ListQueueConfigsRequest>,
-    ) -> Result<Response<ListQueueConfigsResponse>, Status> {
-        self.leading()?;
-        respond!(
-            ListQueueConfigsResponse,
-            queues::list(&self.broker, request.get_ref(), deadline()).await
-        )
-    }
-
-    async fn add_subscriptions(
-        &self,
-        request: Request<AddSubscriptionsRequest>,
-    ) -> Result<Response<AddSubscriptionsResponse>, Status> {
-        self.leading()?;
-        let added = queues::add_subscriptions(&self.broker, request.into_inner(), deadline());
-        Ok(Response::new(AddSubscriptionsResponse {
-            error: added.await.err().as_ref().map(to_wire_error).transpose()?,
-        }))
-    }
-
-    async fn list_pending(
-        &self,
-        _: Request<ListPendingRequest>,
-    ) -> Result<Response<ListPendingResponse>, Status> {
-        self.leading()?;
-        respond!(ListPendingResponse, self.broker.list_pending(deadline()).await)
-    }
-
-    async fn list_handovers(
-        &self,
-        request: Request<ListHandoversRequest>,
-    ) -> Result<Response<ListHandoversResponse>, Status> {
-        self.leading()?;
-        respond!(ListHandoversResponse, handovers::list(&self.broker, request.into_inner()).await)
-    }
-
-    async fn release_handover(
-        &self,
-        request: Request<ReleaseHandoverRequest>,
-    ) -> Result<Response<ReleaseHandoverResponse>, Status> {
-        self.leading()?;
-        let released = handovers::release(&self.broker, request.into_inner()).await;
-        respond!(ReleaseHandoverResponse, released)
-    }
-
-    async fn release_rollout(
-        &self,
-        request: Request<ReleaseRolloutRequest>,
-    ) -> Result<Response<ReleaseRolloutResponse>, Status> {
-        self.leading()?;
-        let released = rollouts::release(&self.broker, request.into_inner()).await;
-        respond!(ReleaseRolloutResponse, released)
-    }
-
-    async fn forget_topic(
-        &self,
-        request: Request<ForgetTopicRequest>,
-    ) -> Result<Response<ForgetTopicResponse>, Status> {
-        self.leading()?;
-        respond!(ForgetTopicResponse, holds::forget_topic(&self.broker, request.into_inner()).await)
-    }
-
-    async fn skip_retries(
-        &self,
-        request: Request<SkipRetriesRequest>,
-    ) -> Result<Response<SkipRetriesResponse>, Status> {
-        self.leading()?;
-        respond!(SkipRetriesResponse, retries::skip(&self.broker, request.into_inner()).await)
-    }
-
-    async fn list_topics(
-        &self,
-        request: Request<ListTopicsRequest>,
-    ) -> Result<Response<ListTopicsResponse>, Status> {
-        self.leading()?;
-        let only = Caller::of(&request).scope.topic;
-        Ok(Response::new(match self.broker.catalog.select_topics(only, deadline()).await {
-            Ok(topics) => ListTopicsResponse {
-                error: None,
-                topics: topics
-                    .iter()
-                    .map(|(topic, config)| {
-                        self.broker.view().read(|state| topic_info(state, topic, config))
-                    })
-                    .collect(),
-            },
-            Err(error) => {
-                ListTopicsResponse { error: Some(to_wire_error(&error)?), ..Default::default() }
+        list_topics(ListTopicsRequest) -> ListTopicsResponse =
+            this.topics(Caller::of(&request).scope.topic).await;
+        describe_topic(DescribeTopicRequest) -> DescribeTopicResponse =
+            describe(broker, request.into_inner()).await;
+        list_queue_configs(ListQueueConfigsRequest) -> ListQueueConfigsResponse =
+            queues::list(broker, request.get_ref(), deadline()).await;
+        list_lite_topics(ListLiteTopicsRequest) -> ListLiteTopicsResponse = {
+            let subscriber = Caller::of(&request).scope.subscriber;
+            lite::list_lite_topics(broker, request.into_inner(), subscriber).await
+        };
+        list_pending(ListPendingRequest) -> ListPendingResponse =
+            broker.list_pending(deadline()).await;
+        preview_retention(PreviewRetentionRequest) -> PreviewRetentionResponse =
+            broker.retention.preview_retention(request.into_inner(), deadline()).await;
+        preview_deletion(PreviewDeletionRequest) -> PreviewDeletionResponse = {
+            let request = request.into_inner();
+            match request.queues {
+                Some(queues) => broker.unread_in_queues(&request.topic, queues, deadline()).await,
+                None => broker.retention.preview_deletion(request, deadline()).await,
             }
-        }))
-    }
-
-    async fn describe_topic(
-        &self,
-        request: Request<DescribeTopicRequest>,
-    ) -> Result<Response<DescribeTopicResponse>, Status> {
-        self.leading()?;
-        respond!(DescribeTopicResponse, describe(&self.broker, request.into_inner()).await)
-    }
-
-    async fn put_group(
-        &self,
-        request: Request<PutGroupRequest>,
-    ) -> Result<Response<PutGroupResponse>, Status> {
-        self.leading()?;
-        let outcome = async {
-            let spec = groups::spec_of(request.into_inner().config.unwrap_or_default())?;
-            self.broker.catalog.put_group(spec, deadline()).await
         };
-        let error = outcome.await.err().as_ref().map(to_wire_error).transpose()?;
-        Ok(Response::new(PutGroupResponse { error }))
+
+        put_group(PutGroupRequest) -> PutGroupResponse = {
+            let spec = groups::spec_of(request.into_inner().config.unwrap_or_default())?;
+            broker.catalog.put_group(spec, deadline()).await?;
+            Ok(PutGroupResponse::default())
+        };
+        list_groups(ListGroupsRequest) -> ListGroupsResponse =
+            this.groups(Caller::of(&request).scope.group).await;
+        put_group_options(PutGroupOptionsRequest) -> PutGroupOptionsResponse = {
+            let options = request.into_inner().options.unwrap_or_default();
+            broker.catalog.put_group_options(&options, deadline()).await?;
+            Ok(PutGroupOptionsResponse::default())
+        };
+        list_group_options(ListGroupOptionsRequest) -> ListGroupOptionsResponse =
+            broker.catalog.list_group_options(&request.get_ref().group, deadline()).await;
+        add_subscriptions(AddSubscriptionsRequest) -> AddSubscriptionsResponse = {
+            queues::add_subscriptions(broker, request.into_inner(), deadline()).await?;
+            Ok(AddSubscriptionsResponse::default())
+        };
+        list_subscriptions(ListSubscriptionsRequest) -> ListSubscriptionsResponse =
+            subscriptions::list(broker, request.into_inner()).await;
+        group_progress(GroupProgressRequest) -> GroupProgressResponse =
+            this.progress(request.into_inner()).await;
+        list_in_flight(ListInFlightRequest) -> ListInFlightResponse =
+            this.in_flight(request.into_inner()).await;
+        list_handovers(ListHandoversRequest) -> ListHandoversResponse =
+            handovers::list(broker, request.into_inner()).await;
+
+        browse_messages(BrowseMessagesRequest) -> BrowseMessagesResponse =
+            messages::browse(broker, request.into_inner()).await;
+        scan_messages(ScanMessagesRequest) -> ScanMessagesResponse =
+            messages::scan(broker, request.into_inner()).await;
+        import_messages(ImportMessagesRequest) -> ImportMessagesResponse =
+            messages::import(broker, request.into_inner()).await;
+        read_pending(ReadPendingRequest) -> ReadPendingResponse =
+            messages::read_pending(broker, request.into_inner()).await;
+        track_message(TrackMessageRequest) -> TrackMessageResponse =
+            this.track(request.into_inner()).await;
+        track_retries(TrackRetriesRequest) -> TrackRetriesResponse =
+            this.retries(request.into_inner()).await;
+        query_traces(QueryTracesRequest) -> QueryTracesResponse =
+            traces::query(broker, request.into_inner()).await;
+        list_timers(ListTimersRequest) -> ListTimersResponse =
+            this.timers(request.into_inner()).await;
+        list_transactions(ListTransactionsRequest) -> ListTransactionsResponse =
+            this.transactions(request.into_inner()).await;
+        resolve_transaction(ResolveTransactionRequest) -> ResolveTransactionResponse = {
+            let ResolveTransactionRequest { transaction_id, commit } = request.into_inner();
+            let verdict = if commit { Verdict::Commit } else { Verdict::Rollback };
+            broker.transactions.resolve_transaction(&transaction_id, verdict, deadline()).await?;
+            Ok(ResolveTransactionResponse::default())
+        };
+
+        list_connections(ListConnectionsRequest) -> ListConnectionsResponse =
+            Ok(connections::list(broker));
+        describe_clients(DescribeClientsRequest) -> DescribeClientsResponse =
+            monitoring::clients(broker, request.get_ref()).await;
+        list_stats(ListStatsRequest) -> ListStatsResponse =
+            stats::list(broker, request.into_inner()).await;
+        get_traffic(GetTrafficRequest) -> GetTrafficResponse =
+            monitoring::traffic(broker, request.get_ref());
+        transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse =
+            Ok(this.transfer(request.get_ref().node_id).await);
+
+        tier_status(TierStatusRequest) -> TierStatusResponse =
+            tier::status(broker, request.into_inner()).await;
+        verify_tier(VerifyTierRequest) -> VerifyTierResponse =
+            tier::verify(broker, request.into_inner()).await;
+        search_tier(SearchTierRequest) -> SearchTierResponse =
+            this.search_objects(request.into_inner()).await;
+        skip_tier_object(SkipTierObjectRequest) -> SkipTierObjectResponse =
+            tier::skip(broker, request.into_inner()).await;
+        adopt_tier_objects(AdoptTierObjectsRequest) -> AdoptTierObjectsResponse =
+            tier::adopt(broker).await;
+    }
+    as_is {
+        plan_operation(PlanOperationRequest) -> PlanOperationResponse = {
+            this.leading()?;
+            let PlanOperationRequest { operation, resume, .. } = request.into_inner();
+            let outcome = operations::run(broker, operation, resume, true).await?;
+            PlanOperationResponse { error: outcome.error.clone(), outcomes: vec![outcome] }
+        };
+        apply_operation(ApplyOperationRequest) -> ApplyOperationResponse = {
+            this.leading()?;
+            let ApplyOperationRequest { operation, resume } = request.into_inner();
+            let outcome = operations::run(broker, operation, resume, false).await?;
+            ApplyOperationResponse { error: outcome.error.clone(), outcomes: vec![outcome] }
+        };
+        query_messages(QueryMessagesRequest) -> QueryMessagesResponse =
+            this.measured_query(request.into_inner()).await?;
+        list_quotas(ListQuotasRequest) -> ListQuotasResponse = this.quotas().await?;
+
+        change_membership(ChangeMembershipRequest) -> ChangeMembershipResponse = {
+            this.leading()?;
+            let changed = membership::change(broker, request.into_inner()).await;
+            changed.map_err(|membership::NotLeaderError| this.not_leader())?
+        };
+        raft_status(RaftStatusRequest) -> RaftStatusResponse = {
+            this.leading()?;
+            membership::status(broker).ok_or_else(|| this.not_leader())?
+        };
+        cluster_status(ClusterStatusRequest) -> ClusterStatusResponse = {
+            let group = this.status(Caller::of(&request).listener);
+            ClusterStatusResponse { error: None, groups: vec![group] }
+        };
+        digest(DigestRequest) -> DigestResponse = {
+            let (applied_index, digest) = broker.view().digest();
+            let node_id = broker.replica.group.status().node_id.0;
+            DigestResponse { broker_name: broker.name().to_string(), node_id, applied_index, digest }
+        };
+        drain(DrainRequest) -> DrainResponse = membership::drain(broker, request.into_inner()).await;
+        broker_stats(BrokerStatsRequest) -> BrokerStatsResponse = node::stats(broker);
+        describe_replicas(DescribeReplicasRequest) -> DescribeReplicasResponse =
+            node::describe(broker);
+        get_config(GetConfigRequest) -> GetConfigResponse = node::config(broker);
+        make_snapshot(MakeSnapshotRequest) -> MakeSnapshotResponse =
+            node::make_snapshot(broker, request.into_inner()).await;
+    }
+}
+
+impl LocalAdmin {
+    async fn topics(&self, only: Option<Topic>) -> Result<ListTopicsResponse, Error> {
+        let selected = self.broker.catalog.select_topics(only, deadline()).await?;
+
+        let mut response = ListTopicsResponse::default();
+        for (topic, config) in &selected {
+            response.topics.push(self.broker.view().read(|state| topic_info(state, topic, config)));
+        }
+        Ok(response)
     }
 
-    async fn list_groups(
-        &self,
-        request: Request<ListGroupsRequest>,
-    ) -> Result<Response<ListGroupsResponse>, Status> {
-        self.leading()?;
-        let group = |(group, config)| {
+    async fn groups(&self, only: Option<ConsumerGroup>) -> Result<ListGroupsResponse, Error> {
+        let catalog = &self.broker.catalog;
+        let found = match only {
+            Some(only) => Vec::from_iter(catalog.find_group(only, deadline()).await?),
+            None => catalog.list_groups(deadline()).await?,
+        };
+
+        let to_wire = |(group, config)| {
             self.broker.view().read(|state| groups::to_wire(state, &group, config))
         };
-        let groups = match Caller::of(&request).scope.group {
-            Some(only) => {
-                self.broker.catalog.find_group(only, deadline()).await.map(Vec::from_iter)
-            }
-            None => self.broker.catalog.list_groups(deadline()).await,
-        };
-        let groups = groups.map(|all| all.into_iter().map(group).collect());
-        respond!(
-            ListGroupsResponse,
-            groups.map(|groups| ListGroupsResponse { error: None, groups })
-        )
+        Ok(ListGroupsResponse { error: None, groups: found.into_iter().map(to_wire).collect() })
     }
 
-    async fn put_group_options(
+    async fn progress(
         &self,
-        request: Request<PutGroupOptionsRequest>,
-    ) -> Result<Response<PutGroupOptionsResponse>, Status> {
-        self.leading()?;
-        let options = request.into_inner().options.unwrap_or_default();
-        let put = self.broker.catalog.put_group_options(&options, deadline()).await;
-        Ok(Response::new(PutGroupOptionsResponse {
-            error: put.err().as_ref().map(to_wire_error).transpose()?,
-        }))
-    }
+        request: GroupProgressRequest,
+    ) -> Result<GroupProgressResponse, Error> {
+        let group: ConsumerGroup = request.group.parse()?;
+        let topic = (!request.topic.is_empty()).then(|| request.topic.parse()).transpose()?;
+        let backlogs = self.broker.queries.backlog(&group, topic.as_ref(), deadline()).await?;
 
-    async fn list_group_options(
-        &self,
-        request: Request<ListGroupOptionsRequest>,
-    ) -> Result<Response<ListGroupOptionsResponse>, Status> {
-        self.leading()?;
-        let listed = self.broker.catalog.list_group_options(&request.get_ref().group, deadline());
-        respond!(ListGroupOptionsResponse, listed.await)
-    }
-
-    async fn group_progress(
-        &self,
-        request: Request<GroupProgressRequest>,
-    ) -> Result<Response<GroupProgressResponse>, Status> {
-        self.leading()?;
-        let outcome = async {
-            let GroupProgressRequest { group, topic } = request.into_inner();
-            let group: ConsumerGroup = group.parse()?;
-            let topic = (!topic.is_empty()).then(|| topic.parse::<Topic>()).transpose()?;
-            self.broker.queries.backlog(&group, topic.as_ref(), deadline()).await
-        };
         let name = self.broker.name();
-        let queue =
-            |(topic, backlog): (Topic, machine::Backlog)| queries::progress(name, &topic, &backlog);
-        let queues = outcome.await.map(|all| all.into_iter().map(queue).collect());
-        respond!(
-            GroupProgressResponse,
-            queues.map(|queues| GroupProgressResponse { error: None, queues })
-        )
+        let queues =
+            backlogs.iter().map(|(topic, backlog)| queries::progress(name, topic, backlog));
+        Ok(GroupProgressResponse { error: None, queues: queues.collect() })
     }
 
-    async fn redrive_dead_letters(
-        &self,
-        request: Request<RedriveDeadLettersRequest>,
-    ) -> Result<Response<RedriveDeadLettersResponse>, Status> {
-        self.leading()?;
-        let redriven = retries::redrive(&self.broker, request.into_inner()).await;
-        respond!(RedriveDeadLettersResponse, redriven)
-    }
-
-    async fn change(
-        &self,
-        request: Request<ChangeRequest>,
-    ) -> Result<Response<ChangeResponse>, Status> {
-        self.leading()?;
-        let changed = changes::change(&self.broker, request.into_inner(), deadline());
-        Ok(Response::new(match changed.await {
-            Ok(changed) => ChangeResponse { error: None, absent: !changed },
-            Err(error) => ChangeResponse { error: Some(to_wire_error(&error)?), absent: false },
-        }))
-    }
-
-    async fn list_quotas(
-        &self,
-        _: Request<ListQuotasRequest>,
-    ) -> Result<Response<ListQuotasResponse>, Status> {
+    async fn quotas(&self) -> Result<ListQuotasResponse, Status> {
         let versioned = |(of, quota)| {
             let version = self.broker.view().setting_version(&SettingKey::quota(&of));
             changes::quota(of, quota, version)
         };
-        Ok(Response::new(match self.broker.quotas.list_quotas(deadline()).await {
-            Ok(quotas) => ListQuotasResponse {
-                error: None,
-                quotas: quotas.into_iter().map(versioned).collect(),
-            },
-            Err(error) => {
-                ListQuotasResponse { error: Some(to_wire_error(&error)?), quotas: vec![] }
-            }
-        }))
+
+        let mut response = ListQuotasResponse::default();
+        match self.broker.quotas.list_quotas(deadline()).await {
+            Ok(quotas) => response.quotas = quotas.into_iter().map(versioned).collect(),
+            Err(error) => response.error = Some(to_wire_error(&error)?),
+        }
+        Ok(response)
     }
 
-    async fn list_connections(
+    async fn measured_query(
         &self,
-        _: Request<ListConnectionsRequest>,
-    ) -> Result<Response<ListConnectionsResponse>, Status> {
-        self.leading()?;
-        Ok(Response::new(connections::list(&self.broker)))
-    }
-
-    async fn list_transactions(
-        &self,
-        request: Request<ListTransactionsRequest>,
-    ) -> Result<Response<ListTransactionsResponse>, Status> {
-        self.leading()?;
-        respond!(ListTransactionsResponse, self.transactions(request.into_inner()).await)
-    }
-
-    async fn resolve_transaction(
-        &self,
-        request: Request<ResolveTransactionRequest>,
-    ) -> Result<Response<ResolveTransactionResponse>, Status> {
-        self.leading()?;
-        let ResolveTransactionRequest { transaction_id, commit } = request.into_inner();
-        let verdict = if commit { machine::Verdict::Commit } else { machine::Verdict::Rollback };
-        let outcome = self
-            .broker
-            .transactions
-            .resolve_transaction(&transaction_id, verdict, deadline())
-            .await;
-        let error = outcome.err().as_ref().map(to_wire_error).transpose()?;
-        Ok(Response::new(ResolveTransactionResponse { error }))
-    }
-
-    async fn cluster_status(
-        &self,
-        request: Request<ClusterStatusRequest>,
-    ) -> Result<Response<ClusterStatusResponse>, Status> {
-        let group = self.status(Caller::of(&request).listener);
-        Ok(Response::new(ClusterStatusResponse { error: None, groups: vec![group] }))
-    }
-
-    async fn digest(&self, _: Request<DigestRequest>) -> Result<Response<DigestResponse>, Status> {
-        let (applied_index, digest) = self.broker.view().digest();
-        Ok(Response::new(DigestResponse {
-            broker_name: self.broker.name().to_string(),
-            node_id: self.broker.replica.group.status().node_id.0,
-            applied_index,
-            digest,
-        }))
-    }
-
-    async fn reset_offsets(
-        &self,
-        request: Request<ResetOffsetsRequest>,
-    ) -> Result<Response<ResetOffsetsResponse>, Status> {
-        self.leading()?;
-        respond!(ResetOffsetsResponse, self.reset(request.into_inner()).await)
-    }
-
-    async fn query_messages(
-        &self,
-        request: Request<QueryMessagesRequest>,
-    ) -> Result<Response<QueryMessagesResponse>, Status> {
+        request: QueryMessagesRequest,
+    ) -> Result<QueryMessagesResponse, Status> {
         let start = Instant::now();
-        let (response, has_failed) = match self.query(request.into_inner()).await {
-            Ok(response) => (response, false),
-            Err(error) => {
-                let error = Some(to_wire_error(&error)?);
-                (QueryMessagesResponse { error, ..Default::default() }, true)
-            }
-        };
-        let code = crate::api::status::query_code(has_failed);
+        let mut response = QueryMessagesResponse::default();
+        match self.query(request).await {
+            Ok(found) => response = found,
+            Err(error) => response.error = Some(to_wire_error(&error)?),
+        }
+
+        let code = crate::api::status::query_code(response.error.is_some());
         self.broker.replica.metrics.rpc_completed(Rpc::Query, code, start.elapsed());
-        Ok(Response::new(response))
+        Ok(response)
     }
 
-    async fn list_timers(
-        &self,
-        request: Request<ListTimersRequest>,
-    ) -> Result<Response<ListTimersResponse>, Status> {
-        self.leading()?;
-        respond!(ListTimersResponse, self.timers(request.into_inner()).await)
-    }
-
-    async fn track_message(
-        &self,
-        request: Request<TrackMessageRequest>,
-    ) -> Result<Response<TrackMessageResponse>, Status> {
-        self.leading()?;
-        respond!(TrackMessageResponse, self.track(request.into_inner()).await)
-    }
-
-    async fn change_membership(
-        &self,
-        request: Request<ChangeMembershipRequest>,
-    ) -> Result<Response<ChangeMembershipResponse>, Status> {
-        self.leading()?;
-        match membership::change(&self.broker, request.into_inner()).await {
-            Ok(response) => Ok(Response::new(response)),
-            Err(membership::NotLeaderError) => Err(self.not_leader()),
-        }
-    }
-
-    async fn raft_status(
-        &self,
-        _: Request<RaftStatusRequest>,
-    ) -> Result<Response<RaftStatusResponse>, Status> {
-        self.leading()?;
-        membership::status(&self.broker).map(Response::new).ok_or_else(|| self.not_leader())
-    }
-
-    async fn drain(
-        &self,
-        request: Request<DrainRequest>,
-    ) -> Result<Response<DrainResponse>, Status> {
-        Ok(Response::new(membership::drain(&self.broker, request.into_inner()).await))
-    }
-
-    async fn broker_stats(
-        &self,
-        _: Request<BrokerStatsRequest>,
-    ) -> Result<Response<BrokerStatsResponse>, Status> {
-        Ok(Response::new(node::stats(&self.broker)))
-    }
-
-    async fn get_traffic(
-        &self,
-        request: Request<GetTrafficRequest>,
-    ) -> Result<Response<GetTrafficResponse>, Status> {
-        self.leading()?;
-        respond!(GetTrafficResponse, monitoring::traffic(&self.broker, request.get_ref()))
-    }
-
-    async fn describe_clients(
-        &self,
-        request: Request<DescribeClientsRequest>,
-    ) -> Result<Response<DescribeClientsResponse>, Status> {
-        self.leading()?;
-        respond!(
-            DescribeClientsResponse,
-            monitoring::clients(&self.broker, request.get_ref()).await
-        )
-    }
-
-    async fn list_subscriptions(
-        &self,
-        request: Request<ListSubscriptionsRequest>,
-    ) -> Result<Response<ListSubscriptionsResponse>, Status> {
-        self.leading()?;
-        let listed = subscriptions::list(&self.broker, request.into_inner()).await;
-        respond!(ListSubscriptionsResponse, listed)
-    }
-
-    async fn list_stats(
-        &self,
-        request: Request<ListStatsRequest>,
-    ) -> Result<Response<ListStatsResponse>, Status> {
-        self.leading()?;
-        respond!(ListStatsResponse, stats::list(&self.broker, request.into_inner()).await)
-    }
-
-    async fn preview_retention(
-        &self,
-        request: Request<PreviewRetentionRequest>,
-    ) -> Result<Response<PreviewRetentionResponse>, Status> {
-        self.leading()?;
-        let preview = self.broker.retention.preview_retention(request.into_inner(), deadline());
-        respond!(PreviewRetentionResponse, preview.await)
-    }
-
-    async fn preview_deletion(
-        &self,
-        request: Request<PreviewDeletionRequest>,
-    ) -> Result<Response<PreviewDeletionResponse>, Status> {
-        self.leading()?;
-        let request = request.into_inner();
-        if let Some(queues) = request.queues {
-            let unread = self.broker.unread_in_queues(&request.topic, queues, deadline());
-            return respond!(PreviewDeletionResponse, unread.await);
-        }
-
-        let preview = self.broker.retention.preview_deletion(request, deadline());
-        respond!(PreviewDeletionResponse, preview.await)
-    }
-
-    async fn tier_status(
-        &self,
-        request: Request<TierStatusRequest>,
-    ) -> Result<Response<TierStatusResponse>, Status> {
-        self.leading()?;
-        respond!(TierStatusResponse, tier::status(&self.broker, request.into_inner()).await)
-    }
-
-    async fn verify_tier(
-        &self,
-        request: Request<VerifyTierRequest>,
-    ) -> Result<Response<VerifyTierResponse>, Status> {
-        self.leading()?;
-        respond!(VerifyTierResponse, tier::verify(&self.broker, request.into_inner()).await)
-    }
-
-    async fn search_tier(
-        &self,
-        request: Request<SearchTierRequest>,
-    ) -> Result<Response<SearchTierResponse>, Status> {
-        self.leading()?;
-        respond!(SearchTierResponse, self.search_objects(request.into_inner()).await)
-    }
-
-    async fn skip_tier_object(
-        &self,
-        request: Request<SkipTierObjectRequest>,
-    ) -> Result<Response<SkipTierObjectResponse>, Status> {
-        self.leading()?;
-        respond!(SkipTierObjectResponse, tier::skip(&self.broker, request.into_inner()).await)
-    }
-
-    async fn adopt_tier_objects(
-        &self,
-        _: Request<AdoptTierObjectsRequest>,
-    ) -> Result<Response<AdoptTierObjectsResponse>, Status> {
-        self.leading()?;
-        respond!(AdoptTierObjectsResponse, tier::adopt(&self.broker).await)
-    }
-
-    async fn browse_messages(
-        &self,
-        request: Request<BrowseMessagesRequest>,
-    ) -> Result<Response<BrowseMessagesResponse>, Status> {
-        self.leading()?;
-        respond!(BrowseMessagesResponse, messages::browse(&self.broker, request.into_inner()).await)
-    }
-
-    async fn scan_messages(
-        &self,
-        request: Request<ScanMessagesRequest>,
-    ) -> Result<Response<ScanMessagesResponse>, Status> {
-        self.leading()?;
-        respond!(ScanMessagesResponse, messages::scan(&self.broker, request.into_inner()).await)
-    }
-
-    async fn import_messages(
-        &self,
-        request: Request<ImportMessagesRequest>,
-    ) -> Result<Response<ImportMessagesResponse>, Status> {
-        self.leading()?;
-        respond!(ImportMessagesResponse, messages::import(&self.broker, request.into_inner()).await)
-    }
-
-    async fn resend_message(
-        &self,
-        request: Request<ResendMessageRequest>,
-    ) -> Result<Response<ResendMessageResponse>, Status> {
-        self.leading()?;
-        respond!(ResendMessageResponse, messages::resend(&self.broker, request.into_inner()).await)
-    }
-
-    async fn purge_messages(
-        &self,
-        request: Request<PurgeMessagesRequest>,
-    ) -> Result<Response<PurgeMessagesResponse>, Status> {
-        self.leading()?;
-        respond!(PurgeMessagesResponse, messages::purge(&self.broker, request.into_inner()).await)
-    }
-
-    async fn read_pending(
-        &self,
-        request: Request<ReadPendingRequest>,
-    ) -> Result<Response<ReadPendingResponse>, Status> {
-        self.leading()?;
-        respond!(
-            ReadPendingResponse,
-            messages::read_pending(&self.broker, request.into_inner()).await
-        )
-    }
-
-    async fn alter_spec(
-        &self,
-        request: Request<AlterSpecRequest>,
-    ) -> Result<Response<AlterSpecResponse>, Status> {
-        self.leading()?;
-        respond!(AlterSpecResponse, specs::alter(&self.broker, request.into_inner()).await)
-    }
-
-    async fn list_specs(
-        &self,
-        request: Request<ListSpecsRequest>,
-    ) -> Result<Response<ListSpecsResponse>, Status> {
-        self.leading()?;
-        respond!(ListSpecsResponse, specs::respond(&self.broker, request.into_inner()).await)
-    }
-
-    async fn track_retries(
-        &self,
-        request: Request<TrackRetriesRequest>,
-    ) -> Result<Response<TrackRetriesResponse>, Status> {
-        self.leading()?;
-        respond!(TrackRetriesResponse, self.retries(request.into_inner()).await)
-    }
-
-    async fn query_traces(
-        &self,
-        request: Request<QueryTracesRequest>,
-    ) -> Result<Response<QueryTracesResponse>, Status> {
-        self.leading()?;
-        respond!(QueryTracesResponse, traces::query(self.broker(), request.into_inner()).await)
-    }
-
-    async fn resend_dead_letters(
-        &self,
-        request: Request<ResendDeadLettersRequest>,
-    ) -> Result<Response<ResendDeadLettersResponse>, Status> {
-        self.leading()?;
-        respond!(ResendDeadLettersResponse, self.resend(request.into_inner()).await)
-    }
-
-    async fn describe_replicas(
-        &self,
-        _: Request<DescribeReplicasRequest>,
-    ) -> Result<Response<DescribeReplicasResponse>, Status> {
-        Ok(Response::new(node::describe(&self.broker)))
-    }
-
-    async fn get_config(
-        &self,
-        _: Request<GetConfigRequest>,
-    ) -> Result<Response<GetConfigResponse>, Status> {
-        Ok(Response::new(node::config(&self.broker)))
-    }
-
-    async fn make_snapshot(
-        &self,
-        request: Request<MakeSnapshotRequest>,
-    ) -> Result<Response<MakeSnapshotResponse>, Status> {
-        Ok(Response::new(node::make_snapshot(&self.broker, request.into_inner()).await))
-    }
-
-    async fn list_in_flight(
-        &self,
-        request: Request<ListInFlightRequest>,
-    ) -> Result<Response<ListInFlightResponse>, Status> {
-        self.leading()?;
-        respond!(ListInFlightResponse, self.in_flight(request.into_inner()).await)
-    }
-
-    async fn put_attributes(
-        &self,
-        request: Request<PutAttributesRequest>,
-    ) -> Result<Response<PutAttributesResponse>, Status> {
-        self.leading()?;
-        let attributes = request.into_inner().attributes.unwrap_or_default();
-        let outcome = lite::put_attributes(&self.broker, attributes).await;
-        let error = outcome.err().as_ref().map(to_wire_error).transpose()?;
-        Ok(Response::new(PutAttributesResponse { error }))
-    }
-
-    async fn list_attributes(
-        &self,
-        request: Request<ListAttributesRequest>,
-    ) -> Result<Response<ListAttributesResponse>, Status> {
-        self.leading()?;
-        Ok(Response::new(match lite::list_attributes(&self.broker, request.into_inner()).await {
-            Ok(attributes) => ListAttributesResponse { error: None, attributes },
-            Err(error) => {
-                ListAttributesResponse { error: Some(to_wire_error(&error)?), attributes: vec![] }
-            }
-        }))
-    }
-
-    async fn list_lite_topics(
-        &self,
-        request: Request<ListLiteTopicsRequest>,
-    ) -> Result<Response<ListLiteTopicsResponse>, Status> {
-        self.leading()?;
-        let subscriber = Caller::of(&request).scope.subscriber;
-        let listed = lite::list_lite_topics(&self.broker, request.into_inner(), subscriber).await;
-        respond!(ListLiteTopicsResponse, listed)
-    }
-
-    async fn transfer_leader(
-        &self,
-        request: Request<TransferLeaderRequest>,
-    ) -> Result<Response<TransferLeaderResponse>, Status> {
-        self.leading()?;
-        let wanted = request.into_inner().node_id;
-        let to = (wanted > 0).then_some(NodeId(wanted));
+    /// A `node_id` of 0 stands for the most advanced follower.
+    async fn transfer(&self, node_id: u64) -> TransferLeaderResponse {
         self.broker.traffic.record_traffic().await;
-        Ok(Response::new(match self.broker.replica.group.pin_leader(to).await {
+
+        match self.broker.replica.group.pin_leader((node_id > 0).then_some(NodeId(node_id))).await {
             Ok(leader) => TransferLeaderResponse { error: None, leader_id: leader.0 },
             Err(error) => {
-                let fate = WireFate::NotDone.into();
-                let error =
-                    Some(WireError { fate, message: error.to_string(), ..Default::default() });
-                TransferLeaderResponse { error, leader_id: 0 }
+                let error = WireError::new(Fate::NotDone, Cause::Unspecified, error.to_string());
+                TransferLeaderResponse { error: Some(error), leader_id: 0 }
             }
-        }))
+        }
     }
 }

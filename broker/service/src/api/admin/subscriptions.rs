@@ -82,7 +82,7 @@ fn grpc_members(broker: &Broker, group: &ConsumerGroup) -> Members {
     let now = wall_now();
 
     let mut members = Members::new();
-    for (id, client) in broker.clients.registry().members(group) {
+    for (id, client) in broker.clients.registry().connected_members(group) {
         let mut description =
             SubscriptionMember { client_id: id.to_string(), ..Default::default() };
         description.address.clone_from(&client.address);

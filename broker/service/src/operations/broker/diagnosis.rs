@@ -1,7 +1,7 @@
 //! Finds what keeps messages from a consumer group on this broker group.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use proto::admin::{Diagnosis, Obstacle, obstacle::Kind};
 use proto::clock::millis;
@@ -12,12 +12,14 @@ use proto::{ClientId, ConsumerGroup, Queue, QueueOffset, Topic, remoting};
 use super::Broker;
 use crate::machine::Backlog;
 use crate::monitoring::guards::Guard;
+use crate::operations::clients::acks::ACK_MEMORY;
 use crate::replica::incidents::Cause;
 use crate::replica::{Error, SubscriptionKey};
 use crate::tier::TierError;
 
-/// A message counts as stuck once a consumer has had it for this long.
-const STUCK_AFTER: Duration = Duration::from_secs(30);
+/// A message is stuck once a consumer has had it for this long, and no message that was delivered
+/// with it or before it was acknowledged in that time.
+const STUCK_AFTER: Duration = ACK_MEMORY;
 /// Maximum in-flight records that are examined in one topic.
 const MAX_DELIVERIES: usize = 2000;
 /// Maximum obstacles of one kind.
@@ -43,6 +45,7 @@ impl Broker {
             found.push(obstacle(Kind::Disabled, None));
         }
         found.extend(exam.rollouts());
+        found.extend(exam.retries());
 
         let mut lagging = BTreeMap::<Topic, Vec<Backlog>>::new();
         for (topic, backlog) in self.view.backlog_counts(group)? {
@@ -105,6 +108,14 @@ impl Examination<'_> {
         found
     }
 
+    /// A classic consumer commits a message that it has sent back, so the lag does not show it.
+    fn retries(&self) -> Option<Obstacle> {
+        let topic = remoting::retry_topic(self.group);
+        let messages = self.broker.view.timers_pending_of(&topic);
+
+        (messages > 0).then(|| Obstacle { messages, ..obstacle(Kind::Retrying, None) })
+    }
+
     /// `backlogs` are those of the queues with unconsumed messages.
     fn in_topic(&self, topic: &Topic, backlogs: &[Backlog]) -> Vec<Obstacle> {
         let Broker { view, clients, .. } = self.broker;
@@ -124,22 +135,26 @@ impl Examination<'_> {
             return vec![obstacle];
         }
 
-        let mut found = Vec::from_iter(self.handover(topic));
-        found.extend(self.stuck_deliveries(topic));
+        let key = SubscriptionKey { group: self.group.clone(), topic: topic.clone() };
+        let earliest_acked = clients.activity.acks.earliest(&key, Instant::now());
+
+        let mut found = Vec::from_iter(self.handover(&key));
+        found.extend(self.stuck_deliveries(topic, backlogs, earliest_acked));
         for backlog in backlogs.iter().filter(|backlog| !is_lite(backlog.progress.queue)) {
             let queue = Queue { topic: topic.clone(), id: backlog.progress.queue };
             found.extend(self.unreadable_object(&queue, backlog));
             found.extend(self.lock(&queue).or_else(|| self.uncommitted_pull(&queue, backlog)));
-            found.extend(backlog.at_limit.then(|| in_queue(Kind::InFlightLimit, &queue)));
+            if backlog.at_limit && earliest_acked.is_none() {
+                found.push(in_queue(Kind::InFlightLimit, &queue));
+            }
         }
         found
     }
 
-    fn handover(&self, topic: &Topic) -> Option<Obstacle> {
-        let key = SubscriptionKey { group: self.group.clone(), topic: topic.clone() };
-        let hold = self.broker.handover.hold(&key)?;
+    fn handover(&self, key: &SubscriptionKey) -> Option<Obstacle> {
+        let hold = self.broker.handover.hold(key)?;
 
-        let mut obstacle = obstacle(Kind::Handover, Some(topic));
+        let mut obstacle = obstacle(Kind::Handover, Some(&key.topic));
         obstacle.messages = hold.awaited;
         obstacle.duration_ms = Some(millis(hold.stalled_for));
         obstacle.detail = hold.silent_names();
@@ -147,7 +162,12 @@ impl Examination<'_> {
     }
 
     /// The first delivery of each queue that is overdue, or is a retry.
-    fn stuck_deliveries(&self, topic: &Topic) -> Vec<Obstacle> {
+    fn stuck_deliveries(
+        &self,
+        topic: &Topic,
+        backlogs: &[Backlog],
+        earliest_acked: Option<u64>,
+    ) -> Vec<Obstacle> {
         let view = &self.broker.view;
         let now = view.now();
 
@@ -155,7 +175,8 @@ impl Examination<'_> {
         for held in view.in_flight(self.group, Some(topic), MAX_DELIVERIES).unwrap_or_default() {
             let attempt = held.delivery.attempt;
             let age = now.since(held.delivery.since);
-            if attempt == 0 || (attempt == 1 && age < STUCK_AFTER) {
+            let waits_its_turn = earliest_acked.is_some_and(|acked| acked <= held.delivery.id);
+            if attempt == 0 || (attempt == 1 && (age < STUCK_AFTER || waits_its_turn)) {
                 continue;
             }
 
@@ -165,6 +186,8 @@ impl Examination<'_> {
             obstacle.client = held.client.to_string();
             obstacle.duration_ms = Some(millis(age));
             obstacle.attempts = attempt;
+            let backlog = backlogs.iter().find(|backlog| backlog.progress.queue == held.queue);
+            obstacle.messages = backlog.map_or(0, |backlog| backlog.progress.waiting.into());
             found.entry(held.queue).or_insert(obstacle);
         }
         found.into_values().collect()

@@ -6,6 +6,7 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::{ClientId, ConsumerGroup, Queue, QueueId, Topic};
 
 use super::Names;
+use super::acks::RecentAcks;
 
 /// Entries of each table. Beyond it all are forgotten, and learned again.
 const MAX_ENTRIES: usize = 262_144;
@@ -13,7 +14,10 @@ const MAX_ENTRIES: usize = 262_144;
 const MAX_KNOWN_PULLERS: usize = 1024;
 
 #[derive(Debug, Default)]
-pub(crate) struct ConsumerActivity(Mutex<Tables>);
+pub(crate) struct ConsumerActivity {
+    tables: Mutex<Tables>,
+    pub(crate) acks: RecentAcks,
+}
 
 /// The last known client that has pulled each queue of a topic.
 type Pullers = HashMap<(ConsumerGroup, QueueId), Option<ClientId>>;
@@ -65,7 +69,7 @@ impl KnownPullers {
 
 impl ConsumerActivity {
     fn lock(&self) -> MutexGuard<'_, Tables> {
-        self.0.lock()
+        self.tables.lock()
     }
 
     pub(crate) fn note_pull(&self, group: &ConsumerGroup, queue: &Queue, client: Option<ClientId>) {
@@ -151,6 +155,8 @@ impl ConsumerActivity {
     }
 
     pub(super) fn retain(&self, names: &Names) {
+        self.acks.retain(names);
+
         let mut tables = self.lock();
         tables.last_pullers.retain(|topic, pullers| {
             pullers.retain(|(group, _), _| names.has_both(group, topic));

@@ -30,7 +30,7 @@ impl ClientOps {
         });
 
         let registry = self.registry();
-        let mut connected = registry.members(group).filter(|(id, _)| !registry.is_disconnected(id));
+        let mut connected = registry.connected_members(group);
         has_classic || connected.any(|(_, client)| client.topics.contains_key(topic))
     }
 
@@ -42,7 +42,7 @@ impl ClientOps {
         });
 
         let registry = self.registry();
-        let mut connected = registry.members(group).filter(|(id, _)| !registry.is_disconnected(id));
+        let mut connected = registry.connected_members(group);
         has_classic
             || connected.any(|(_, client)| {
                 client.topics.contains_key(topic) || client.kind == ClientType::PullConsumer

@@ -1,6 +1,7 @@
 //! Connected producers and consumers, as access points report them, and the queue locks of orderly
 //! consumers.
 
+pub(crate) mod acks;
 mod activity;
 mod announce_period;
 mod assignment;

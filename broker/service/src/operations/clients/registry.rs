@@ -259,6 +259,19 @@ impl Clients {
         self.known.iter()
     }
 
+    /// The registered clients, without those that have been silent since their stream broke.
+    pub(crate) fn connected(&self) -> impl Iterator<Item = (&ClientId, &Client)> {
+        self.iter().filter(|(id, _)| !self.is_disconnected(id))
+    }
+
+    /// Those of [`Self::members`] that are [`Self::connected`].
+    pub(crate) fn connected_members(
+        &self,
+        group: &ConsumerGroup,
+    ) -> impl Iterator<Item = (&ClientId, &Client)> + use<'_> {
+        self.members(group).filter(|(id, _)| !self.is_disconnected(id))
+    }
+
     /// The members of a consumer group, in the order of their ids.
     pub(crate) fn members(
         &self,

@@ -3,6 +3,7 @@
 mod dead_letter;
 mod move_retries;
 mod offloaded;
+pub(crate) mod redrive;
 mod resend;
 mod retry;
 pub(crate) mod skip_retries;

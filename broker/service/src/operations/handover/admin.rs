@@ -78,6 +78,7 @@ impl HandoverOps {
         &self,
         group: ConsumerGroup,
         topic: Topic,
+        dry_run: bool,
         deadline: Instant,
     ) -> Result<Vec<HeldQueue>, Error> {
         self.replica.catch_up(deadline).await?;
@@ -87,7 +88,7 @@ impl HandoverOps {
             let reset = state.handover_mark(&group, &topic).reset;
             Ok::<_, Error>((self.held_queues(state, &group, &topic), reset))
         })?;
-        if let Some(version) = held.iter().map(|queue| queue.placement_version).max() {
+        if !dry_run && let Some(version) = held.iter().map(|queue| queue.placement_version).max() {
             let finish =
                 FinishHandover { group: group.clone(), topic: topic.clone(), version, reset };
             self.replica.administer(&Command::FinishHandover(finish), deadline).await?;

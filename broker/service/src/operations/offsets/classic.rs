@@ -53,7 +53,10 @@ impl OffsetOps {
         // Its own entry confirms a commit that advances, and the state machine checks it again.
         if self.committed_before(&commit).is_some_and(|committed| committed < offset) {
             match self.replica.propose(&Command::CommitOffset(commit.clone()), deadline).await {
-                Ok(_) => return at(offset, false),
+                Ok(_) => {
+                    self.pulled.note_progress(&group, &Queue { topic, id: queue });
+                    return at(offset, false);
+                }
                 Err(Error::Rejected(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -73,7 +76,8 @@ impl OffsetOps {
             Some(_) if is_reset && rewind == Rewind::IfIdle => {
                 self.check_tools_may_rewind()?;
                 let spot = OffsetSpec::Offset(offset);
-                self.reset_offsets(group, topic, Some(queue), spot, deadline).await?;
+                let reset = self.reset_command(group, topic, Some(queue), spot, deadline).await?;
+                self.reset_offsets(&reset, deadline).await?;
                 return at(offset, false);
             }
             Some(committed) if is_reset => return at(committed, true),

@@ -8,7 +8,7 @@ use proto::classic::{Client, Consumer, Frame};
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Topic, remoting};
 
 use super::OffsetOps;
-use crate::machine::{QueueReset, ResetTo};
+use crate::machine::QueueReset;
 use crate::operations::clients::{broadcasts, consumer};
 use crate::replica::Error;
 
@@ -17,38 +17,27 @@ use crate::replica::Error;
 const FOLLOW_TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl OffsetOps {
-    /// Sends the new offsets to the group's connected members. Returns `None` and sends nothing
-    /// unless the group has members, and all are broadcasting push consumers. Pull consumers ignore
-    /// the request.
-    pub(super) async fn reset_broadcasting(
-        &self,
-        group: &ConsumerGroup,
-        topic: &Topic,
-        targets: &[(QueueId, ResetTo)],
-    ) -> Result<Option<Vec<QueueReset>>, Error> {
+    /// Whether the group has members, and all are broadcasting push consumers. Pull consumers ignore
+    /// a reset.
+    pub(super) async fn is_broadcasting(&self, group: &ConsumerGroup) -> Result<bool, Error> {
         let obeys = |consumer: &Consumer| {
             broadcasts(consumer) && consumer.consume_type != "CONSUME_ACTIVELY"
         };
         let members = self.clients.classic_consumers(group.as_str()).await?;
-        if members.is_empty()
-            || !members.iter().all(|client| consumer(client, group.as_str()).is_some_and(obeys))
-        {
-            return Ok(None);
-        }
-        let mut resets = Vec::with_capacity(targets.len());
-        for &(queue, target) in targets {
-            let held = self.view.queue_range(topic, queue)?;
-            let to = match target {
-                ResetTo::Begin => held.start,
-                ResetTo::End => held.end,
-                ResetTo::Offset(offset) => offset.clamp(held.start, held.end),
-            };
-            resets.push(QueueReset { queue, from: QueueOffset(0), to, ended: 0 });
-        }
+        Ok(!members.is_empty()
+            && members.iter().all(|client| consumer(client, group.as_str()).is_some_and(obeys)))
+    }
+
+    /// Sends the new offsets to the group's connected members.
+    pub(super) fn reset_broadcasting(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        resets: &[QueueReset],
+    ) {
         let offsets: Vec<_> = resets.iter().map(|reset| (reset.queue, reset.to)).collect();
         let request = |client: &Client| Some(self.reset_request(client, group, topic, &offsets));
         self.clients.classic.push_to_members(group.as_str(), request);
-        Ok(Some(resets))
     }
 
     /// Frees orderly consumers that are stuck on a message, after a reset. C++ keeps its prefetched

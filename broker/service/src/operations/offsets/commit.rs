@@ -1,22 +1,16 @@
-//! Queries, commits and resets the offsets of queues and consumer groups.
+//! Queries and commits the offsets of queues and consumer groups.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use commitlog::Bug;
-use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::{Doubt, OffsetOps};
-use crate::machine::{
-    Command, CommitOffset, Outcome, QueueReset, Rejection, ResetOffsets, ResetTo,
-};
+use crate::machine::{Command, CommitOffset, Outcome, Rejection};
 use crate::replica::{Error, unexpected};
-
-/// Queues in which a reset looks up a time at once, since each may need tiered storage.
-const CONCURRENT_SEEKS: usize = 32;
 
 /// Specifies an offset in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,71 +85,6 @@ impl OffsetOps {
             OffsetSpec::Offset(offset) => Ok(offset),
             OffsetSpec::Time(time) => self.view.seek(topic, queue, time, deadline).await,
         }
-    }
-
-    /// Atomically resets the group's offsets in one queue, or in all queues of the topic.
-    pub(crate) async fn reset_offsets(
-        &self,
-        group: ConsumerGroup,
-        topic: Topic,
-        queue: Option<QueueId>,
-        spot: OffsetSpec,
-        deadline: Instant,
-    ) -> Result<Vec<QueueReset>, Error> {
-        self.replica.leading()?;
-        self.replica.catch_up(deadline).await?;
-        if self.view.topic(&topic).is_none() {
-            return Err(Error::TopicNotFound(topic.clone()));
-        }
-        let queues: Vec<QueueId> = match queue {
-            Some(queue) => vec![queue],
-            None if self.view.read(|state| state.bound_topic(&group) == Some(&topic)) => {
-                self.view.read(|state| state.lite_queues(&topic).collect())
-            }
-            None => self.view.queue_ends(&topic).into_iter().map(|(id, ..)| id).collect(),
-        };
-        let found = queues.len();
-        let max = ResetOffsets::MAX_QUEUES;
-        if found > max {
-            return Err(Error::TooManyEntries { found, max });
-        }
-        let targets = stream::iter(queues).map(|queue| {
-            self.reset_target(&topic, queue, spot, deadline).map_ok(move |to| (queue, to))
-        });
-        let targets: Vec<_> = targets.buffered(CONCURRENT_SEEKS).try_collect().await?;
-        if let Some(queues) = self.reset_broadcasting(&group, &topic, &targets).await? {
-            tracing::info!(%group, %topic, ?spot, "offsets of broadcasting consumers reset");
-            return Ok(queues);
-        }
-        let reset = ResetOffsets { group: group.clone(), topic: topic.clone(), queues: targets };
-        match self.replica.propose(&Command::ResetOffsets(reset), deadline).await? {
-            Outcome::OffsetsReset { queues } => {
-                tracing::info!(%group, %topic, queues = queues.len(), ?spot, "offsets reset");
-                Ok(queues)
-            }
-            other => unexpected(&other),
-        }
-    }
-
-    /// Messages that arrive between this lookup and the reset are stamped later than any past time,
-    /// so the offset found for a time stays correct. A future time resolves to the end.
-    async fn reset_target(
-        &self,
-        topic: &Topic,
-        queue: QueueId,
-        spot: OffsetSpec,
-        deadline: Instant,
-    ) -> Result<ResetTo, Error> {
-        Ok(match spot {
-            OffsetSpec::Begin => ResetTo::Begin,
-            OffsetSpec::End => ResetTo::End,
-            OffsetSpec::Offset(offset) => ResetTo::Offset(offset),
-            OffsetSpec::Time(time) if time > self.view.log_time() => ResetTo::End,
-            OffsetSpec::Time(time) => {
-                self.view.queue_range(topic, queue)?;
-                ResetTo::Offset(self.view.seek(topic, queue, time, deadline).await?)
-            }
-        })
     }
 }
 

@@ -6,6 +6,7 @@ pub mod commit;
 mod deferred;
 mod fence;
 mod pulled;
+mod reset;
 mod start;
 pub mod task;
 

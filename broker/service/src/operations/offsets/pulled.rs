@@ -30,7 +30,7 @@ struct Position {
     committed: u64,
     /// The end of the messages that were pulled. The filter may have passed over later ones.
     delivered_end: u64,
-    /// The first pull of a message beyond this committed offset.
+    /// The first pull of a message beyond this committed offset, or a later commit that advanced it.
     since: Instant,
 }
 
@@ -67,11 +67,20 @@ impl PullOffsets {
         positions.len += usize::from(last.is_none());
     }
 
+    /// A consumer that has pulled ahead commits many times before its next pull.
+    pub(super) fn note_progress(&self, group: &ConsumerGroup, queue: &Queue) {
+        let mut positions = self.lock();
+        if let Some(position) = positions.by_group.get_mut(group).and_then(|all| all.get_mut(queue))
+        {
+            position.since = Instant::now();
+        }
+    }
+
     pub(crate) fn next(&self, group: &ConsumerGroup, queue: &Queue) -> Option<QueueOffset> {
         Some(QueueOffset(self.lock().by_group.get(group)?.get(queue)?.next))
     }
 
-    /// The least time since the message at the `committed` offset was pulled; `None` if it was not.
+    /// How long the `committed` offset has stood at a pulled message; `None` if that was not pulled.
     pub(crate) fn uncommitted_for(
         &self,
         group: &ConsumerGroup,

@@ -8,7 +8,9 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic};
 use raft::{LogIndex, Payload, ReadError, Reader};
 use tokio::sync::Semaphore;
 
-use crate::machine::{Ack, Command, CommitOffset, DeadLetter, Handle, tag_named};
+use crate::machine::{
+    Ack, Command, CommitOffset, DeadLetter, Handle, ResetOffsets, ResetTo, tag_named,
+};
 
 /// Maximum bytes of the log searched after a message: a second or two of disk reads.
 const MAX_SEARCH_BYTES: usize = 256 << 20;
@@ -29,16 +31,24 @@ pub(crate) struct SearchTarget {
     pub(crate) groups: BTreeSet<ConsumerGroup>,
 }
 
+/// How a consumer group has got past a message.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Passage {
+    pub(crate) time: Timestamp,
+    /// By a reset, and without consuming it before or after.
+    pub(crate) is_skip: bool,
+}
+
 /// The first time at which each group acknowledged the message, committed past it, or dead-lettered
-/// it. Groups without a match are omitted. Searches the entries up to `applied`, with heavy
+/// it; or else the reset that skipped it. Groups without a match are omitted. Searches the entries up to `applied`, with heavy
 /// blocking I/O, and stops at `until`.
 pub(super) fn first_consumed_at(
     log: &Reader,
     applied: LogIndex,
     mut wanted: SearchTarget,
     until: Instant,
-) -> Result<BTreeMap<ConsumerGroup, Timestamp>, ReadError> {
-    let names = ["Ack", "CommitOffset", "DeadLetter"];
+) -> Result<BTreeMap<ConsumerGroup, Passage>, ReadError> {
+    let names = ["Ack", "CommitOffset", "DeadLetter", "ResetOffsets"];
     let tags = names.map(|name| tag_named(name).expect("it is a command"));
     let mut found = BTreeMap::new();
     let mut searched = 0;
@@ -59,9 +69,16 @@ pub(super) fn first_consumed_at(
                 }
                 let command = Command::decode(command.bytes)
                     .map_err(|_| ReadError::Malformed(entry.log_id.index))?;
-                if let Some(group) = wanted.consumed_by(&command) {
+                let time = Timestamp(entry.stamp);
+                if let Command::ResetOffsets(reset) = &command {
+                    wanted.follow_reset(reset, time, &mut found);
+                }
+                // After a skip, a commit passes the message although nobody has got it.
+                if let Some(group) = wanted.consumed_by(&command)
+                    && !found.contains_key(group)
+                {
                     wanted.groups.remove(group);
-                    found.insert(group.clone(), Timestamp(entry.stamp));
+                    found.insert(group.clone(), Passage { time, is_skip: false });
                 }
             }
         }
@@ -85,6 +102,32 @@ fn first_since(log: &Reader, applied: LogIndex, time: Timestamp) -> LogIndex {
 }
 
 impl SearchTarget {
+    /// Records a reset past the message, and forgets that at a reset back to it.
+    fn follow_reset(
+        &self,
+        reset: &ResetOffsets,
+        time: Timestamp,
+        found: &mut BTreeMap<ConsumerGroup, Passage>,
+    ) {
+        if reset.topic != self.topic || !self.groups.contains(&reset.group) {
+            return;
+        }
+
+        for (_, to) in reset.queues.iter().filter(|(queue, _)| *queue == self.queue) {
+            let passes = match *to {
+                ResetTo::Begin => false,
+                // One in the same millisecond may have come before the message.
+                ResetTo::End => self.visible < time,
+                ResetTo::Offset(offset) => self.offset < offset,
+            };
+            if passes {
+                found.entry(reset.group.clone()).or_insert(Passage { time, is_skip: true });
+            } else {
+                found.remove(&reset.group);
+            }
+        }
+    }
+
     fn consumed_by<'a>(&self, command: &'a Command) -> Option<&'a ConsumerGroup> {
         let same = |handle: &Handle| (handle.queue, handle.offset) == (self.queue, self.offset);
         let (group, topic, done) = match command {

@@ -90,6 +90,8 @@ pub struct Track {
     pub unwanted: bool,
     /// When the group first finished the message, if that was found in the log.
     pub done: Option<Timestamp>,
+    /// A reset has finished it.
+    pub is_skipped: bool,
 }
 
 impl QueryOps {
@@ -263,7 +265,9 @@ impl QueryOps {
             BTreeMap::new()
         });
         for track in &mut tracks {
-            track.done = found.remove(&track.group);
+            let passage = found.remove(&track.group);
+            track.done = passage.map(|passage| passage.time);
+            track.is_skipped = passage.is_some_and(|passage| passage.is_skip);
         }
         Ok(tracks)
     }
@@ -289,7 +293,7 @@ impl QueryOps {
                 .collect();
             let unwanted =
                 !filters.is_empty() && !filters.iter().any(|filter| filter.matches(message));
-            Track { group, consumption, unwanted, done: None }
+            Track { group, consumption, unwanted, done: None, is_skipped: false }
         };
         tracks.map(track).collect()
     }

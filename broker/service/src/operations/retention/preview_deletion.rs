@@ -199,7 +199,7 @@ impl Counter<'_> {
         let mut count = 0;
         let offsets = self.ops.view.read(|state| {
             count = state.pending_dead_letters(&queue.topic);
-            state.first_pending_dead_letters(&queue.topic, MAX_DEAD_LETTERS_READ)
+            state.first_pending_dead_letters(&queue.topic, QueueOffset(0), MAX_DEAD_LETTERS_READ)
         });
 
         for offset in offsets.into_iter().take_while(|_| self.has_time()) {

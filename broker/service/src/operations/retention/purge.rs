@@ -2,16 +2,24 @@
 
 use std::time::{Duration, Instant};
 
-use proto::admin::PurgeMessagesResponse;
+use proto::admin::{OperationCursor, Outcome, message_count::Kind};
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
-use super::RetentionOps;
 use super::expire::{MAX_CONCURRENT, MAX_MESSAGES_PER_COMMAND, expire};
+use super::{RetentionOps, queues};
 use crate::machine::{Command, RecordPurge};
 use crate::replica::Error;
 
 /// A call starts no further step after this long, so that its counts arrive in time.
 const WORK_TIME: Duration = Duration::from_secs(5);
+
+/// The messages that one command for each queue deletes.
+#[derive(Default)]
+struct Step {
+    ends: Vec<(QueueId, QueueOffset)>,
+    messages: u64,
+    unread: u64,
+}
 
 impl RetentionOps {
     /// With `dry_run` it only counts. A topic that this broker group lacks has no messages.
@@ -20,8 +28,9 @@ impl RetentionOps {
         topic: &Topic,
         before: Timestamp,
         dry_run: bool,
+        outcome: &mut Outcome,
         deadline: Instant,
-    ) -> Result<PurgeMessagesResponse, Error> {
+    ) -> Result<(), Error> {
         // A stale state would miss messages that were acknowledged before this call.
         self.replica.catch_up(deadline).await?;
         let stop_at = Instant::now() + WORK_TIME;
@@ -32,7 +41,6 @@ impl RetentionOps {
             self.record_purge(topic, before, deadline).await?;
         }
 
-        let mut response = PurgeMessagesResponse::default();
         for batch in queues.chunks(MAX_CONCURRENT) {
             // 1. Choose the messages by offset, so that later sends are not purged.
             let mut ends = Vec::new();
@@ -49,22 +57,40 @@ impl RetentionOps {
             let step = if dry_run { u64::MAX } else { MAX_MESSAGES_PER_COMMAND };
             loop {
                 if Instant::now() >= stop_at {
-                    response.has_more = true;
-                    return Ok(response);
+                    // A further call of a dry run would count the same messages.
+                    outcome.is_incomplete = dry_run;
+                    outcome.next = (!dry_run).then(OperationCursor::default);
+                    return Ok(());
                 }
 
-                let step_ends = self.count_step(topic, &ends, step, &mut response);
-                if dry_run || step_ends.is_empty() {
+                let step = self.count_step(topic, &ends, step);
+                let is_last = dry_run || step.ends.is_empty();
+                if !is_last {
+                    expire(self, topic, step.ends, None).await?;
+                }
+                outcome.add_effect(Kind::Stored, topic.as_str(), "", step.messages);
+                outcome.add_effect(Kind::UnreadBySlowest, topic.as_str(), "", step.unread);
+                if is_last {
                     break;
                 }
-                expire(self, topic, step_ends, None).await?;
             }
         }
 
         if !dry_run {
-            tracing::info!(%topic, messages = response.messages, "messages purged");
+            tracing::info!(%topic, before_ms = before.0, "messages purged");
         }
-        Ok(response)
+        Ok(())
+    }
+
+    /// The messages in the queues and lite topics of a topic.
+    pub(crate) async fn stored_messages(&self, topic: &Topic) -> Result<u64, Error> {
+        let mut count = 0;
+        queues::visit(&self.view, topic, |_, _, held| {
+            count += held.end.0 - held.start.0;
+            Ok(())
+        })
+        .await?;
+        Ok(count)
     }
 
     fn queues_with_messages(&self, topic: &Topic) -> Vec<QueueId> {
@@ -93,16 +119,10 @@ impl RetentionOps {
         self.replica.administer(&command, deadline).await
     }
 
-    /// Counts up to `step` messages of each queue below its end. Returns the ends of those.
-    fn count_step(
-        &self,
-        topic: &Topic,
-        ends: &[(QueueId, QueueOffset)],
-        step: u64,
-        counts: &mut PurgeMessagesResponse,
-    ) -> Vec<(QueueId, QueueOffset)> {
+    /// Counts up to `step` messages of each queue below its end.
+    fn count_step(&self, topic: &Topic, ends: &[(QueueId, QueueOffset)], step: u64) -> Step {
         self.view.read(|state| {
-            let mut steps = Vec::new();
+            let mut counts = Step::default();
             for &(queue, end) in ends {
                 let Some(held) = state.topic(topic).and_then(|topic| topic.offsets(queue)) else {
                     continue;
@@ -116,9 +136,9 @@ impl RetentionOps {
                 if !topic.is_dead_letters() {
                     counts.unread += state.most_unread(topic, &[end]);
                 }
-                steps.push(end);
+                counts.ends.push(end);
             }
-            steps
+            counts
         })
     }
 }

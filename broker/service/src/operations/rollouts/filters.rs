@@ -127,6 +127,7 @@ impl RolloutOps {
     pub(crate) async fn release(
         &self,
         key: &SubscriptionKey,
+        dry_run: bool,
         deadline: Instant,
     ) -> Result<bool, Error> {
         let SubscriptionKey { group, topic } = key;
@@ -136,8 +137,8 @@ impl RolloutOps {
             state.group(group).ok_or(Rejection::GroupNotFound)?;
             Ok::<_, Error>(state.rollout_filters(group, topic).is_some() && may_wait(state, key))
         })?;
-        if !is_ordered_rollout {
-            return Ok(false);
+        if !is_ordered_rollout || dry_run {
+            return Ok(is_ordered_rollout);
         }
 
         // A filter without members is retired, so that it is awaited again if it returns.

@@ -142,6 +142,13 @@ impl Search<'_> {
             }
         }
 
+        // A topic that was created again shares only its name with the deleted one.
+        records.retain(|record| {
+            let queue_topic = record.event.as_ref().map_or("", |event| &event.queue_topic);
+            let is_of_retry = !queue_topic.is_empty() && queue_topic != self.topic.as_str();
+            is_of_retry || topic_id.is_none_or(|own| own.0 == record.topic_id)
+        });
+
         let entries = entries_of(&records, id);
         self.truncated |= entries.len() > MAX_ENTRIES;
         for (topic_id, origin) in entries.into_iter().take(MAX_ENTRIES) {

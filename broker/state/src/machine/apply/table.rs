@@ -21,7 +21,7 @@ use crate::machine::catalog::{
 use crate::machine::dead_letters::WithMessage;
 use crate::machine::dead_letters::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
-    ResendDeadLetters, ResendMessage, SendBack, SkipRetries,
+    ResendDeadLetters, ResendMessage, ReturnDeadLetters, SendBack, SkipRetries,
 };
 use crate::machine::history::{
     AdmitReader, EndHistory, PutFormerReaders, RebuildTopic, ResumeHistory,
@@ -241,6 +241,8 @@ commands! {
         KeepUnread(KeepUnread): tag 226, level 12 => s.keep_unread(&c);
         ForgetTopic(ForgetTopic): tag 227, level 12 => s.forget_topic(at, &c);
         RecordActivity(RecordActivity): tag 228, level 12 => s.record_activity(&c);
+        ReturnDeadLetters(ReturnDeadLetters): tag 229, level 12 =>
+            s.dead_letter_applier().return_dead_letters(at, &c)?;
     }
 }
 

@@ -1,5 +1,7 @@
 //! Messages that only one consumer group receives; the others skip them like filtered ones.
 
+use std::ops::Range;
+
 use proto::{QueueId, QueueOffset};
 
 use super::{DeadLetters, keys, keys::exclusive::Recipient};
@@ -22,6 +24,29 @@ impl DeadLetters {
     /// The only consumer group that receives a message; `None` when all do.
     pub(crate) fn recipient(&self, place: EntryKey) -> Option<ConsumerGroupId> {
         self.range_before(place).and_then(|(_, end, to)| (place.2 < end).then_some(to.group))
+    }
+
+    /// How many of these messages `group` does not receive, because they are for another.
+    pub(crate) fn for_others(
+        &self,
+        group: Option<ConsumerGroupId>,
+        topic: TopicId,
+        queue: QueueId,
+        offsets: &Range<QueueOffset>,
+    ) -> u64 {
+        if offsets.is_empty() || self.exclusive.is_empty() {
+            return 0;
+        }
+
+        let start = (topic, queue, offsets.start);
+        let first = self.range_before(start).map_or(start, |(first, ..)| first);
+        let ranges = self.exclusive.range(first..(topic, queue, offsets.end));
+        let foreign = ranges.filter(|(_, (_, to))| Some(to.group) != group);
+        foreign
+            .map(|(first, (end, _))| {
+                offsets.end.min(*end).0.saturating_sub(offsets.start.max(first.2).0)
+            })
+            .sum()
     }
 
     /// The attempts that a moved retry had before it entered its queue; 0 for other messages.

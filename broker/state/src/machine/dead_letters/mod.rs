@@ -11,6 +11,7 @@ mod records;
 mod redrive;
 mod resend;
 mod resend_message;
+mod return_letters;
 mod send_back;
 mod skip_retries;
 mod with_message;
@@ -20,6 +21,7 @@ pub(crate) use commands::{
     AppendDeadLetter, DeadLetter, MoveRetries, Redrive, RedriveToGroup, ResendDeadLetters, SendBack,
 };
 pub use resend_message::ResendMessage;
+pub use return_letters::{ReturnDeadLetters, ReturnedLetter};
 pub use skip_retries::SkipRetries;
 pub use with_message::{FailureCommand, WithMessage};
 

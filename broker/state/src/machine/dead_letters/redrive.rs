@@ -1,4 +1,4 @@
-//! Applies `Redrive`: returns dead letters to their original queues.
+//! Returns a dead letter to its queue, and applies the `Redrive` of logs below feature level 12.
 
 use proto::{QueueOffset, lite::is_lite};
 
@@ -9,7 +9,7 @@ use super::{DeadLetterApplier, keys};
 use crate::machine::base::{ApplyContext, Outcome, Rejection};
 use crate::machine::catalog::TopicState;
 use crate::machine::queues::{Entry, EntryKey};
-use crate::store::{self, ConsumerGroupId};
+use crate::store::{self, ConsumerGroupId, TopicId};
 
 impl DeadLetterApplier<'_> {
     pub(crate) fn redrive(
@@ -35,7 +35,7 @@ impl DeadLetterApplier<'_> {
         let end = QueueOffset(first.0.saturating_add(c.count.into()).min(max.0));
         let mut count = 0;
         for offset in (first.0..end.0).map(QueueOffset) {
-            count += u32::from(self.redrive_one(at, (topic, c.queue, offset), only)?);
+            count += u32::from(self.redrive_one(at, (topic, c.queue, offset), only, None)?);
         }
         let end = end.max(next);
         self.dead_letters.forget_resent(self.core, topic, c.queue, end);
@@ -56,18 +56,23 @@ impl DeadLetterApplier<'_> {
     }
 
     /// Re-enqueues one dead letter. Returns false if it was resent, or its topic or lite topic no
-    /// longer exists. If its queue no longer accepts messages, another queue gets it.
+    /// longer exists and it has no `successor`. If its queue no longer accepts messages, another
+    /// queue gets it.
     pub(super) fn redrive_one(
         &mut self,
         at: ApplyContext,
         place: EntryKey,
         only: Option<ConsumerGroupId>,
+        successor: Option<TopicId>,
     ) -> Result<bool, store::Error> {
         let origin =
             self.dead_letters.origin(place)?.filter(|_| !self.dead_letters.resent.contains(&place));
         let Some(Origin { topic, queue, .. }) = origin else {
             return Ok(false);
         };
+        let is_deleted = self.catalog.topics.find_id(topic).is_none();
+        let topic = successor.filter(|_| is_deleted && !is_lite(queue)).unwrap_or(topic);
+
         let target = |topic: &TopicState| {
             if is_lite(queue) {
                 topic.head(queue).map(|_| queue)

@@ -1,4 +1,4 @@
-//! Applies `ResendDeadLetters`, and tells which dead letters were resent or redriven.
+//! Applies the `ResendDeadLetters` of logs below feature level 12.
 
 use super::commands::{DEAD_LETTER_QUEUE as QUEUE, ResendDeadLetters, dead_letter_topic};
 use super::{DeadLetterApplier, keys};
@@ -23,7 +23,7 @@ impl DeadLetterApplier<'_> {
         let mut count = 0;
         for offset in c.offsets.iter().filter(|offset| held.contains(offset) && **offset >= next) {
             let letter = (topic, QUEUE, *offset);
-            if self.redrive_one(at, letter, Some(group))? {
+            if self.redrive_one(at, letter, Some(group), None)? {
                 self.dead_letters.resent.insert(letter);
                 keys::resent::put(&mut self.core.batch, letter);
                 count += 1;

@@ -1,16 +1,24 @@
 //! Queries about dead letters and retries.
 
-use std::collections::BTreeSet;
-
+use proto::lite::is_lite;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
 
 use crate::machine::base::Rejection;
+use crate::machine::dead_letters::DeadLetterExpired;
 use crate::machine::dead_letters::commands::DEAD_LETTER_QUEUE as QUEUE;
-use crate::machine::dead_letters::{DeadLetterExpired, Redrive};
 use crate::machine::queues::{EntryKey, Retry};
 use crate::machine::state::State;
 use crate::machine::subscriptions::{Delivery, Handle, InFlightKey};
 use crate::store;
+
+/// The destination of a dead letter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ReturnTarget {
+    Topic(Topic),
+    DeletedTopic,
+    /// Its lite topic is gone, or it came from no queue.
+    Nowhere,
+}
 
 impl State {
     /// One command of up to `limit` handles for each topic in which the consumer group has used up
@@ -191,24 +199,23 @@ impl State {
         self.dead_letters.redriven_to(&self.catalog, topic, queue)
     }
 
-    /// The consumer groups that consume the topics to which `c` would return messages.
-    pub fn redrive_recipients(&self, c: &Redrive) -> Result<Vec<ConsumerGroup>, store::Error> {
-        let Some(letters) = self.catalog.topics.id(&c.topic) else { return Ok(Vec::new()) };
-        let from = self
-            .catalog
-            .topics
-            .get(letters)
-            .head(c.queue)
-            .map_or(c.from, |head| head.min.max(c.from));
-        let mut topics = BTreeSet::new();
-        for offset in (from.0..).take(c.count as usize) {
-            topics.extend(
-                self.dead_letters
-                    .origin((letters, c.queue, QueueOffset(offset)))?
-                    .map(|origin| origin.topic),
-            );
-        }
-        let groups = topics.into_iter().flat_map(|topic| self.subscriptions.groups_of(topic));
-        Ok(groups.map(|group| self.catalog.groups.name(group).clone()).collect())
+    /// Where the dead letter at `offset` would return to.
+    pub fn return_target(
+        &self,
+        letters: &Topic,
+        offset: QueueOffset,
+    ) -> Result<ReturnTarget, store::Error> {
+        let Some(id) = self.catalog.topics.id(letters) else { return Ok(ReturnTarget::Nowhere) };
+        let Some(origin) = self.dead_letters.origin((id, QUEUE, offset))? else {
+            return Ok(ReturnTarget::Nowhere);
+        };
+
+        Ok(match self.catalog.topics.find_id(origin.topic) {
+            Some(topic) if !is_lite(origin.queue) || topic.offsets(origin.queue).is_some() => {
+                ReturnTarget::Topic(topic.name().clone())
+            }
+            None if !is_lite(origin.queue) => ReturnTarget::DeletedTopic,
+            Some(_) | None => ReturnTarget::Nowhere,
+        })
     }
 }

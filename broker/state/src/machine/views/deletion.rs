@@ -65,17 +65,30 @@ impl State {
         self.timers.pending(id) + self.unconsumed(id, self.catalog.groups.id(group))
     }
 
-    /// The first dead letters that were neither resent nor redriven.
-    pub fn first_pending_dead_letters(&self, letters: &Topic, most: usize) -> Vec<QueueOffset> {
+    /// The first dead letters from an offset on that were neither resent nor redriven.
+    pub fn first_pending_dead_letters(
+        &self,
+        letters: &Topic,
+        from: QueueOffset,
+        most: usize,
+    ) -> Vec<QueueOffset> {
         let Some((id, known)) = self.catalog.topics.find(letters) else { return Vec::new() };
         let held = known.offsets(DEAD_LETTER_QUEUE).unwrap_or_default();
-        let first = held.start.max(self.redriven_to(letters, DEAD_LETTER_QUEUE));
+        let first = held.start.max(from).max(self.redriven_to(letters, DEAD_LETTER_QUEUE));
 
         (first.0..held.end.0)
             .map(QueueOffset)
             .filter(|offset| !self.dead_letters.resent.contains(&(id, DEAD_LETTER_QUEUE, *offset)))
             .take(most)
             .collect()
+    }
+
+    pub fn is_pending_dead_letter(&self, letters: &Topic, offset: QueueOffset) -> bool {
+        let Some((id, known)) = self.catalog.topics.find(letters) else { return false };
+
+        known.offsets(DEAD_LETTER_QUEUE).is_some_and(|held| held.contains(&offset))
+            && offset >= self.redriven_to(letters, DEAD_LETTER_QUEUE)
+            && !self.dead_letters.resent.contains(&(id, DEAD_LETTER_QUEUE, offset))
     }
 
     pub fn half_messages(&self, topic: &Topic) -> u64 {

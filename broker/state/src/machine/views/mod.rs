@@ -2,7 +2,7 @@
 
 mod catalog;
 pub(crate) mod copies;
-mod dead_letters;
+pub(super) mod dead_letters;
 mod deletion;
 pub(crate) mod delivery;
 pub(crate) mod in_flight;

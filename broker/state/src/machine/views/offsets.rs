@@ -5,8 +5,11 @@ use std::ops::Range;
 use proto::{ClientId, ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::delivery::QueueProgress;
+use crate::machine::base::Rejection;
+use crate::machine::base::outcome::QueueReset;
 use crate::machine::catalog::TopicState;
 use crate::machine::locks::keys::Locked;
+use crate::machine::offsets::commands::ResetTo;
 use crate::machine::state::State;
 use crate::machine::subscriptions::Reset;
 use crate::store::{self, TopicId};
@@ -33,6 +36,16 @@ impl Backlog {
     pub fn lag(&self) -> u64 {
         self.ready + self.in_flight
     }
+}
+
+/// The effect of a reset in one queue.
+#[derive(Debug, Clone)]
+pub struct ResetPlan {
+    pub reset: QueueReset,
+    /// Unconsumed messages that will not be delivered.
+    pub skipped: u64,
+    /// Consumed messages that will be delivered again.
+    pub replayed: u64,
 }
 
 /// The status of one message in a consumer group.
@@ -139,9 +152,10 @@ impl State {
         let held = u64::from(subscription.map_or(0, |s| s.in_flight.active_count(queue, now)));
         let ended = u64::from(progress.in_flight) + u64::from(progress.waiting) - held;
         let set_aside = self.set_aside_below(group, topic, queue, progress.next);
+        let undelivered = progress.next.max(progress.min)..progress.max;
         Some(Backlog {
             progress,
-            ready: progress.max.0 - progress.next.0.max(progress.min.0) + ended + set_aside,
+            ready: self.count_for(group, topic, queue, &undelivered) + ended + set_aside,
             in_flight: held,
             at_limit: self.is_at_limit(group, topic, queue),
             last_consumed: None,
@@ -152,10 +166,74 @@ impl State {
     pub fn lag_in(&self, group: &ConsumerGroup, topic: &Topic, queues: Range<u32>) -> u64 {
         let mut lag = 0;
         for progress in self.progress_of_queues(group, topic, queues) {
-            lag += progress.lag();
+            let undelivered = progress.next.max(progress.min)..progress.max;
+            lag += self.count_for(group, topic, progress.queue, &undelivered);
+            lag += u64::from(progress.in_flight) + u64::from(progress.waiting);
             lag += self.set_aside_below(group, topic, progress.queue, progress.next);
         }
         lag
+    }
+
+    /// The messages at these offsets, without the copies that are for another consumer group.
+    fn count_for(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
+        offsets: &Range<QueueOffset>,
+    ) -> u64 {
+        let all = offsets.end.0.saturating_sub(offsets.start.0);
+        if all == 0 || self.dead_letters.exclusive.is_empty() {
+            return all;
+        }
+
+        let Some(topic) = self.catalog.topics.id(topic) else { return all };
+        all - self.dead_letters.for_others(self.catalog.groups.id(group), topic, queue, offsets)
+    }
+
+    /// What [`ResetOffsets`](crate::machine::ResetOffsets) would do in one queue now.
+    pub fn plan_reset(
+        &self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        queue: QueueId,
+        target: ResetTo,
+    ) -> Result<ResetPlan, Rejection> {
+        let (id, known) = self.catalog.topics.find(topic).ok_or(Rejection::TopicNotFound)?;
+        let held = known.offsets(queue);
+        let held = held.ok_or(Rejection::QueueNotFound { queues: known.readable() })?;
+        let to = match target {
+            ResetTo::Begin => held.start,
+            ResetTo::End => held.end,
+            ResetTo::Offset(offset) if (held.start..=held.end).contains(&offset) => offset,
+            ResetTo::Offset(_) => {
+                return Err(Rejection::OffsetOutOfRange { min: held.start, max: held.end });
+            }
+        };
+        let group_id = self.catalog.groups.id(group).ok_or(Rejection::GroupNotFound)?;
+        let next = self.subscriptions.next(group_id, id, queue).max(held.start);
+
+        // Below `next`, all messages are consumed but those in flight and those set aside.
+        let in_flight = self.subscriptions.get(group_id, id).into_iter();
+        let in_flight = in_flight.flat_map(|known| known.in_flight.deliveries_of(queue));
+        let (passed, kept): (Vec<_>, Vec<_>) =
+            in_flight.map(|(offset, _)| offset).partition(|offset| *offset < to);
+        let set_aside = |end| self.set_aside_below(group, topic, queue, end);
+
+        let mut skipped = passed.len() as u64 + self.count_for(group, topic, queue, &(next..to));
+        if target == ResetTo::End {
+            skipped += set_aside(next);
+        }
+        let unconsumed = kept.len() as u64 + set_aside(next) - set_aside(to.min(next));
+        let replayed = self.count_for(group, topic, queue, &(to..next)).saturating_sub(unconsumed);
+
+        let reset = QueueReset {
+            queue,
+            from: self.subscriptions.committed(&self.catalog, (group_id, id, queue)),
+            to,
+            ended: (passed.len() + kept.len()).try_into().unwrap_or(u32::MAX),
+        };
+        Ok(ResetPlan { reset, skipped, replayed })
     }
 
     /// The first topic from this id on that the consumer group subscribes to.
@@ -254,7 +332,20 @@ mod tests {
     use crate::machine::apply::script::{Script, commit, group, handle, reset, topic};
     use crate::machine::apply::table;
     use crate::machine::catalog;
-    use crate::machine::offsets::commands::ResetTo;
+
+    #[test]
+    fn a_reset_counts_the_messages_that_were_acknowledged_out_of_order() {
+        // Of the offsets 0 to 7, only 1 and 5 are in flight; 8 and 9 were not delivered.
+        let mut script = Script::with_messages(10);
+        let granted = script.pops_range(0..8);
+        script.acks(&[0, 2, 3, 4, 6, 7].map(|offset| handle(&granted[offset])));
+
+        for (to, skipped, replayed) in [(10, 4, 0), (8, 2, 0), (3, 1, 4), (1, 0, 5), (0, 0, 6)] {
+            let to = ResetTo::Offset(QueueOffset(to));
+            let plan = script.state.plan_reset(&group(), &topic(), QueueId(0), to).unwrap();
+            assert_eq!((plan.skipped, plan.replayed, plan.reset.ended), (skipped, replayed, 2));
+        }
+    }
 
     #[test]
     fn a_reset_is_not_consumption() {

@@ -9,7 +9,8 @@ use std::{
 
 use anyhow::{Context, Result};
 use clap::Args;
-use proto::{BrokerName, ConsumerGroup, TagFilter, Topic, admin::BrowseMessagesRequest, queues};
+use proto::admin::Selection;
+use proto::{BrokerName, ConsumerGroup, Topic, admin::BrowseMessagesRequest, queues};
 use serde_json::json;
 
 use super::{omitted, record::Record};
@@ -17,7 +18,8 @@ use crate::{
     admin::{
         messages::{
             query::TimeRange,
-            scan::{Scan, dead_letter_topic, parse_sql},
+            scan::{Scan, dead_letter_topic},
+            selection::Filters,
         },
         session::Session,
         ui::progress,
@@ -44,15 +46,8 @@ pub(crate) struct Export {
     /// Only this queue.
     #[arg(short = 'i', long = "queueId", requires = "broker")]
     queue: Option<u32>,
-    /// Only messages with these tags: `a || b`.
-    #[arg(short = 's', long = "subExpression", value_parser = tags)]
-    tags: Option<String>,
-    /// Only messages with this key.
-    #[arg(short = 'k', long = "msgKey")]
-    key: Option<String>,
-    /// Only messages whose properties pass this SQL92 filter: `region = 'eu' AND amount > 100`.
-    #[arg(long, value_parser = parse_sql)]
-    sql: Option<String>,
+    #[command(flatten)]
+    filters: Filters,
     /// Also the copies that were resent or redriven to one consumer group. An import delivers them to
     /// all.
     #[arg(long = "includeResent")]
@@ -68,11 +63,6 @@ struct Counts {
     written: u64,
     /// The copies for one consumer group.
     left_out: u64,
-}
-
-fn tags(text: &str) -> Result<String> {
-    text.parse::<TagFilter>()?;
-    Ok(text.to_owned())
 }
 
 impl Export {
@@ -121,15 +111,18 @@ impl Export {
     }
 
     async fn write(&self, session: &Session, topic: &Topic, out: impl Write) -> Result<Counts> {
-        let range = self.times.request();
-        let mut query = BrowseMessagesRequest { topic: topic.to_string(), ..Default::default() };
-        query.broker_name.extend(self.broker.as_ref().map(BrokerName::as_str));
-        query.queue_id = self.queue;
-        query.from_ms = range.from_ms;
-        query.until_ms = range.until_ms;
-        query.tags = self.tags.clone().unwrap_or_default();
-        query.key = self.key.clone().unwrap_or_default();
-        let mut scan = Scan::begin(session, query, self.sql.clone()).await?;
+        let Selection { from_ms, until_ms, tags, key, sql } = self.times.selection(&self.filters);
+        let query = BrowseMessagesRequest {
+            topic: topic.to_string(),
+            broker_name: self.broker.as_ref().map(BrokerName::to_string).unwrap_or_default(),
+            queue_id: self.queue,
+            from_ms,
+            until_ms,
+            tags,
+            key,
+            ..Default::default()
+        };
+        let mut scan = Scan::begin(session, query, Some(sql)).await?;
         scan.include_compressed();
 
         // A retry topic has only one reader, which receives its copies too.

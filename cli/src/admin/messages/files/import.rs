@@ -244,9 +244,7 @@ async fn call(
     request: ImportMessagesRequest,
 ) -> Result<ImportMessagesResponse, Failure> {
     with_retries(|| async {
-        let call =
-            session.call(request.clone(), |mut c, r| async move { c.import_messages(r).await });
-        let mut response = call.await?;
+        let mut response = session.partial(request.clone()).await?;
         Failure::of(response.error.take()).map(|()| response)
     })
     .await

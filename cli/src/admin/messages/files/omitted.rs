@@ -68,8 +68,6 @@ async fn timers(
         max: 1,
         ..Default::default()
     };
-    let mut response =
-        session.call(request, |mut c, r| async move { c.list_timers(r).await }).await?;
-    Failure::of(response.error.take())?;
+    let response = session.call(request).await?;
     Ok(response)
 }

@@ -10,7 +10,7 @@ use proto::standby::epoch_of;
 use proto::standby_rpc::{Export, Standing, View};
 
 use crate::admin::session::{Session, nodes};
-use crate::admin::standby::groups::{Group, Replica, text_of};
+use crate::admin::standby::groups::{Group, Replica};
 
 /// The superseded replicas of a broker group whose logs end in the same epoch.
 pub(super) struct History<'a> {
@@ -118,7 +118,7 @@ impl<'a> History<'a> {
                 crate::terminal::warn(&format!(
                     "node {} has not recorded this export, so rejoinStandby may not know of it: {}",
                     replica.node.node_id,
-                    text_of(&replica.failure(&status))
+                    replica.failure(&status).reason()
                 ));
             }
         }

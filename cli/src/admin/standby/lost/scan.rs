@@ -16,7 +16,7 @@ use tonic::Status;
 use super::gaps::Gaps;
 use super::histories::{History, last_of};
 use crate::admin::session::Session;
-use crate::admin::standby::groups::{Replica, text_of};
+use crate::admin::standby::groups::Replica;
 use crate::failure::Failure;
 
 /// For each page. A replica sends one at least every few seconds.
@@ -73,8 +73,7 @@ impl Scan {
                 break;
             };
             let id = replica.node.node_id;
-            scan.failures
-                .push(format!("{} (node {id} was not read to its end)", text_of(&failure)));
+            scan.failures.push(format!("{} (node {id} was not read to its end)", failure.reason()));
         }
 
         if let Err(error) = scan.gaps.narrow_deleted(session, broker).await {

@@ -93,11 +93,7 @@ impl Examiner<'_> {
         let request =
             ListQueueConfigsRequest { topic: topic.topic.clone(), with_subscriptions: true };
 
-        let call =
-            self.session.call(request, |mut c, r| async move { c.list_queue_configs(r).await });
-        let response = call.await?;
-        Failure::of(response.error)?;
-        Ok(response.queues)
+        Ok(self.session.call(request).await?.queues)
     }
 
     /// An operator has chosen the topic's broker groups on purpose.
@@ -174,10 +170,7 @@ impl Examiner<'_> {
     async fn broadcast_reason(&self, topic: &TopicSpec) -> Result<Option<Reason>, Failure> {
         let request = ListSubscriptionsRequest { topic: topic.topic.clone(), ..Default::default() };
 
-        let call =
-            self.session.call(request, |mut c, r| async move { c.list_subscriptions(r).await });
-        let response = call.await?;
-        Failure::of(response.error)?;
+        let response = self.session.call(request).await?;
 
         let broadcasting = response.subscriptions.iter().filter(|subscription| {
             subscription.members.iter().any(|member| member.is_broadcasting)
@@ -196,9 +189,7 @@ impl Examiner<'_> {
         let mut request = specs::topic_request(change(&topic.topic, self.broker));
         request.dry_run = true;
 
-        let call = self.session.call(request, |mut c, r| async move { c.alter_spec(r).await });
-        let response = call.await?;
-        Failure::of(response.error)?;
+        let response = self.session.call(request).await?;
         if !response.order_warning.is_empty() {
             return Ok(Verdict::LeaveOut(Reason::order(response.order_warning)));
         }

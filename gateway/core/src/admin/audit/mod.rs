@@ -3,6 +3,7 @@
 
 pub(super) mod changes;
 mod json;
+mod operations;
 mod record;
 mod rpcs;
 mod values;

@@ -116,6 +116,7 @@ impl Record {
     pub fn end(&mut self, error: Option<&Error>) {
         self.outcome = match error.map(Error::fate) {
             None => "done",
+            Some(_) if error.is_some_and(|error| !error.done_on.is_empty()) => "partial",
             Some(Fate::Rejected) => "rejected",
             Some(Fate::NotDone) => "failed",
             Some(Fate::Unknown | Fate::Unspecified) => UNKNOWN,

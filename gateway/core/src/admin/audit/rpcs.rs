@@ -10,6 +10,7 @@ use tonic::{Request, Status};
 use super::{
     changes::{Change, Subject},
     json::{REDACTED, to_json},
+    operations,
     record::{Origin, Record},
     values,
 };
@@ -37,11 +38,18 @@ pub(in crate::admin) fn audited<'a, R: Rpc>(
     Box::pin(async move {
         let changes = (audit.changes)(&message);
         let asked = to_json(R::REQUEST_TYPE, &message);
-        let running = begin_all(fanout, &mut head, R::Request::OPERATION, changes, asked).await;
+        let operation = operations::of_request(&message);
+        let (rpc, asked) = match &operation {
+            Some(operation) => operations::as_own_rpc(operation, asked),
+            None => (R::Request::OPERATION, asked),
+        };
+        let running = begin_all(fanout, &mut head, rpc, changes, asked).await;
+
         let result = call(head.map(|()| message)).await;
-        let response = result.as_ref().map(|response| AuditedResponse {
-            error: (audit.error)(response.get_ref()),
-            json: to_json(R::RESPONSE_TYPE, response.get_ref()),
+        let response = result.as_ref().map(|response| {
+            let mut json = to_json(R::RESPONSE_TYPE, response.get_ref());
+            operations::add_totals(operation.as_ref(), response.get_ref(), &mut json);
+            AuditedResponse { error: (audit.error)(response.get_ref()), json }
         });
         end_all(fanout, running, response).await;
         result
@@ -146,7 +154,8 @@ async fn end(
 /// One field of the queues of a reset, by broker group and queue id.
 fn offsets(response: &Value, field: &str) -> Value {
     let mut offsets = json!({});
-    for queue in response["queues"].as_array().into_iter().flatten() {
+    let outcomes = response["outcomes"].as_array().into_iter().flatten();
+    for queue in outcomes.filter_map(|outcome| outcome["queues"].as_array()).flatten() {
         let broker = queue["broker_name"].as_str().unwrap_or_default();
         offsets[broker][queue["queue_id"].to_string()] = queue[field].clone();
     }

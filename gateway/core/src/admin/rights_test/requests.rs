@@ -15,7 +15,7 @@ use proto::users::permission::Kind;
 const PACKAGE: &str = "raftmq.admin.v1";
 
 const TOPIC_FIELDS: &[&str] = &["topic", "delete_topic", "pop_topics", "pull_topics"];
-const GROUP_FIELDS: &[&str] = &["group", "delete_group", "only_group"];
+const GROUP_FIELDS: &[&str] = &["group", "delete_group"];
 /// The string fields that hold no name of a topic, a consumer group or a user.
 const OTHER_FIELDS: &[&str] = &[
     "after",
@@ -164,7 +164,7 @@ impl Requests {
             ("GroupSpec", "request_modes") => {
                 self.add_name(path, Kind::Topic, |text| entry(text, "POP"));
             }
-            ("TopicSpec", "attributes") => {}
+            ("TopicSpec", "attributes") | (_, "resume") => {}
             _ => panic!("say whether {path} holds a name"),
         }
     }

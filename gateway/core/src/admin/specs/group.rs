@@ -2,7 +2,10 @@
 
 use proto::{
     ConsumerGroup,
-    admin::{AlterSpecResponse, Error, GroupSpec, ListSpecsRequest},
+    admin::{
+        AlterSpecResponse, Error, GroupSpec, ListSpecsRequest,
+        error::{Cause, Fate},
+    },
     spec::{Catalog, StoredGroup, differences, group_settings},
 };
 
@@ -50,7 +53,13 @@ impl AdminFanout {
         let defaults = StoredGroup::new(name);
         let known = merged.groups.get(name);
         if mode.create_only && known.is_some() {
-            return Err(rejected(format!("consumer group {name} exists")));
+            let message = format!("consumer group {name} exists");
+            return Err(Error::new(Fate::Rejected, Cause::NameTaken, message));
+        }
+        if mode.update_only && known.is_none() {
+            let message = format!("consumer group {name} does not exist");
+            let missing = || Error::new(Fate::Rejected, Cause::GroupNotFound, message);
+            return Err(unreachable.pop().map_or_else(missing, |(_, error)| error.of_read()));
         }
         let old = known.unwrap_or(&defaults);
         let mut base = old.clone();

@@ -194,7 +194,7 @@ fn hides_new_messages(old: Option<Counts>, new: Counts) -> bool {
 }
 
 fn refusal(message: String) -> Error {
-    Error { fate: Fate::Rejected.into(), message, cause: Cause::HidesUnread.into() }
+    Error::new(Fate::Rejected, Cause::HidesUnread, message)
 }
 
 #[cfg(test)]

@@ -34,6 +34,7 @@ impl AdminFanout {
         let mode = Mode {
             dry_run: request.dry_run,
             create_only: request.create_only,
+            update_only: request.update_only,
             hide_unread: request.hide_unread,
             ..Mode::default()
         };

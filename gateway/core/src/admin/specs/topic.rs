@@ -6,6 +6,7 @@ use proto::{
     admin::{
         AlterSpecResponse, Attributes, Error, LimitedKind, ListSpecsRequest, SpecParts, TopicHost,
         TopicSpec,
+        error::{Cause, Fate},
     },
     lite::TopicAttributes,
     queues,
@@ -73,7 +74,11 @@ impl AdminFanout {
         let versions = self.versions(caller, &groups, &topic).await;
         let before = versions.newest()?;
         if mode.create_only && before.is_some() {
-            return Err(rejected(format!("topic {topic} exists")));
+            return Err(Error::new(
+                Fate::Rejected,
+                Cause::NameTaken,
+                format!("topic {topic} exists"),
+            ));
         }
         if mode.update_only && before.is_none() {
             return Err(Refusal::TopicNotFound(topic).to_admin());

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use proto::{
     BrokerName,
-    admin::{AlterSpecRequest, Error, SpecParts, error::Fate},
+    admin::{AlterSpecRequest, Error, SpecParts},
 };
 
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
 pub(super) struct Mode {
     pub(super) dry_run: bool,
     pub(super) create_only: bool,
-    /// Refuses a topic that does not exist.
+    /// Refuses a topic or a consumer group that does not exist.
     pub(super) update_only: bool,
     /// Allows queue counts that hide unread messages.
     pub(super) hide_unread: bool,
@@ -74,12 +74,7 @@ impl AdminFanout {
                 break;
             }
         }
-        let results = Responses::of(results, |()| None);
-        let Some(mut error) = results.error() else { return Ok(()) };
-        if !results.succeeded.is_empty() && error.fate() != Fate::Rejected {
-            error.message.push_str("; other broker groups have stored the change");
-        }
-        Err(error)
+        Responses::of(results, |()| None).error_of_change().map_or(Ok(()), Err)
     }
 
     async fn check_all(&self, caller: &Caller, writes: &[Write], mode: Mode) -> Result<(), Error> {
@@ -92,10 +87,7 @@ impl AdminFanout {
         let checks = Responses::of(join_all(checks.collect::<Vec<_>>()).await, |response| {
             response.error.take()
         });
-        let Some(error) = checks.error() else { return Ok(()) };
-        let fate = if error.fate() == Fate::Rejected { Fate::Rejected } else { Fate::NotDone };
-        let message = format!("nothing was changed anywhere: {}", error.message);
-        Err(Error { fate: fate.into(), message, cause: error.cause })
+        checks.error().map_or(Ok(()), |error| Err(error.before_any_change()))
     }
 
     pub(super) async fn write(

@@ -80,14 +80,15 @@ impl AdminFanout {
         last_error.filter(|_| found.reached.is_empty()).map_or(Ok(found), Err)
     }
 
-    /// Returns whether the user was already in the requested state.
+    /// Returns whether the user was already in the requested state. Without an audit record, it only
+    /// checks the change.
     async fn edit_user(
         &self,
         caller: &Caller,
         access: &Access,
         name: &str,
         change: &Change,
-        audited: &mut audit::Record,
+        mut audited: Option<&mut audit::Record>,
     ) -> Result<bool, Error> {
         acl::check_user_name(name).map_err(|error| rejected(error.to_string()))?;
         let mut unchanged = true;
@@ -99,7 +100,9 @@ impl AdminFanout {
             }
             let before = found.records.remove(name).unwrap_or_default();
             // After a conflict, this may be the first attempt's own write.
-            audited.old.get_or_insert_with(|| account_json(before.account.as_ref()));
+            if let Some(audited) = &mut audited {
+                audited.old.get_or_insert_with(|| account_json(before.account.as_ref()));
+            }
             let account =
                 edit::edited(before.account.as_ref(), change.clone()).map_err(|error| Error {
                     cause: error.cause().into(),
@@ -118,6 +121,8 @@ impl AdminFanout {
                 record.version = clock::wall_now().0.max(base_version.saturating_add(1));
                 unchanged = false;
             }
+            let Some(audited) = &mut audited else { return Ok(unchanged) };
+
             // Each of these leaders has authorized the caller, whose own key may now be changing.
             let node = Caller::this_node(caller.deadline);
             let new = account_json(record.account.as_ref());
@@ -202,16 +207,18 @@ impl Users for AdminFanout {
         request: Request<ChangeUserRequest>,
     ) -> Result<Response<ChangeUserResponse>, Status> {
         let (caller, access) = authorized(&request)?;
-        let mut audited = audit_record(&request);
+        let mut audited = (!request.get_ref().dry_run).then(|| audit_record(&request));
         let request = request.into_inner();
         let changed = match &request.change {
             Some(change) => {
-                self.edit_user(&caller, &access, &request.name, change, &mut audited).await
+                self.edit_user(&caller, &access, &request.name, change, audited.as_mut()).await
             }
             None => Err(rejected("the change is missing".to_owned())),
         };
         let response = ChangeUserResponse { unchanged: changed == Ok(true), error: changed.err() };
-        audited.end(response.error.as_ref());
+        if let Some(audited) = &mut audited {
+            audited.end(response.error.as_ref());
+        }
         Ok(Response::new(response))
     }
 

@@ -8,19 +8,18 @@ use gateway_core::{
 use parking_lot::Mutex;
 use proto::{
     admin::{
-        AlterSpecRequest, AlterSpecResponse, ChangeRequest, ChangeResponse, ClusterStatusRequest,
-        ClusterStatusResponse, DescribeTopicRequest, DescribeTopicResponse, Error, GroupConfig,
-        GroupProgressRequest, GroupProgressResponse, GroupStatus, InFlight, ListConnectionsRequest,
+        AlterSpecRequest, AlterSpecResponse, ApplyOperationRequest, ApplyOperationResponse,
+        ChangeRequest, ChangeResponse, ClusterStatusRequest, ClusterStatusResponse,
+        DescribeTopicRequest, DescribeTopicResponse, Error, GroupConfig, GroupProgressRequest,
+        GroupProgressResponse, GroupStatus, InFlight, ListConnectionsRequest,
         ListConnectionsResponse, ListGroupsRequest, ListGroupsResponse, ListInFlightRequest,
         ListInFlightResponse, ListQueueConfigsRequest, ListQueueConfigsResponse, ListQuotasRequest,
         ListQuotasResponse, ListSpecsRequest, ListSpecsResponse, ListTimersRequest,
         ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
-        ListTransactionsResponse, PurgeMessagesRequest, PurgeMessagesResponse, PutTopicRequest,
-        QueryMessagesRequest, QueryMessagesResponse, QueueInfo, Quota, RedriveDeadLettersRequest,
-        RedriveDeadLettersResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
-        ResetOffsetsRequest, ResetOffsetsResponse, ResolveTransactionRequest,
-        ResolveTransactionResponse, SpecListing, TimerStretch, TrackMessageRequest,
-        TrackMessageResponse, Transaction, change_request::Change, error::Fate,
+        ListTransactionsResponse, PutTopicRequest, QueryMessagesRequest, QueryMessagesResponse,
+        QueueInfo, Quota, ResolveTransactionRequest, ResolveTransactionResponse, SpecListing,
+        TimerStretch, TrackMessageRequest, TrackMessageResponse, Transaction,
+        change_request::Change, error::Fate, operation::Kind,
     },
     mock::RpcResult,
     session::sessions_server::SessionsServer,
@@ -133,32 +132,16 @@ impl proto::mock::PartialAdmin for FakeAdmin {
         Ok(Response::new(DescribeTopicResponse { queues, ..Default::default() }))
     }
 
-    async fn redrive_dead_letters(
+    async fn apply_operation(
         &self,
-        request: Request<RedriveDeadLettersRequest>,
-    ) -> RpcResult<RedriveDeadLettersResponse> {
-        self.counting_call(&request.get_ref().group)
-    }
-
-    async fn resend_dead_letters(
-        &self,
-        request: Request<ResendDeadLettersRequest>,
-    ) -> RpcResult<ResendDeadLettersResponse> {
-        self.counting_call(&request.get_ref().group)
-    }
-
-    async fn purge_messages(
-        &self,
-        request: Request<PurgeMessagesRequest>,
-    ) -> RpcResult<PurgeMessagesResponse> {
-        self.counting_call(&request.get_ref().topic)
-    }
-
-    async fn reset_offsets(
-        &self,
-        _: Request<ResetOffsetsRequest>,
-    ) -> RpcResult<ResetOffsetsResponse> {
-        Ok(Response::new(Default::default()))
+        request: Request<ApplyOperationRequest>,
+    ) -> RpcResult<ApplyOperationResponse> {
+        match request.into_inner().operation.and_then(|operation| operation.kind) {
+            Some(Kind::RedriveDeadLetters(redrive)) => self.counting_call(&redrive.group),
+            Some(Kind::ResendDeadLetters(resend)) => self.counting_call(&resend.group),
+            Some(Kind::PurgeMessages(purge)) => self.counting_call(&purge.topic),
+            _ => Ok(Response::new(Default::default())),
+        }
     }
 
     async fn query_messages(

@@ -7,8 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::read::{GzEncoder, ZlibEncoder};
+use proto::admin::operation::Kind as Operation;
 use proto::admin::{
-    AlterSpecRequest, PurgeMessagesRequest, RedriveDeadLettersRequest, ResendDeadLettersRequest,
+    AlterSpecRequest, DeadLetterPlace, PurgeMessages, RedriveDeadLetters, ResendDeadLetters,
     TopicSpec,
 };
 use proto::clock::wall_now;
@@ -17,6 +18,7 @@ use proto::v2::{self, MessageType, TransactionResolution};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom as _};
 use tests::classic::Connection;
 use tests::cluster::{CATCH_UP, DRAIN};
+use tests::operation;
 use tests::rpc::{Rpc, resource};
 use tests::{Cluster, eventually};
 
@@ -171,13 +173,11 @@ impl<'a> History<'a> {
             }
             Step::RedriveToGroup => {
                 self.fail_deliveries().await;
-                let only_group = self.group.clone();
-                self.redrive(RedriveDeadLettersRequest { only_group, ..Default::default() }).await;
+                self.redrive(false).await;
             }
             Step::RedriveToAll => {
                 self.fail_deliveries().await;
-                let group = self.group.clone();
-                self.redrive(RedriveDeadLettersRequest { group, ..Default::default() }).await;
+                self.redrive(true).await;
             }
         }
     }
@@ -313,34 +313,26 @@ impl<'a> History<'a> {
         }
     }
 
-    async fn redrive(&self, request: RedriveDeadLettersRequest) {
-        let response = self.rpc.admin().redrive_dead_letters(request).await;
-        assert_eq!(response.expect("a response").into_inner().error, None);
+    async fn redrive(&self, all_groups: bool) {
+        let redrive =
+            RedriveDeadLetters { group: self.group.clone(), all_groups, ..Default::default() };
+        operation::apply(&self.rpc, Operation::RedriveDeadLetters(redrive)).await;
     }
 
     async fn resend_dead_letters(&self) {
-        let request = ResendDeadLettersRequest {
-            group: self.group.clone(),
-            broker_name: self.cluster.broker_name.clone(),
-            offsets: (0..512).collect(),
-        };
-
-        let response = self.rpc.admin().resend_dead_letters(request).await;
-        assert_eq!(response.expect("a response").into_inner().error, None);
+        let place =
+            |offset| DeadLetterPlace { broker_name: self.cluster.broker_name.clone(), offset };
+        let resend =
+            ResendDeadLetters { group: self.group.clone(), letters: (0..512).map(place).collect() };
+        operation::apply(&self.rpc, Operation::ResendDeadLetters(resend)).await;
     }
 
     /// Deletes the older half of the entries, so that copies outlast their originals.
     async fn purge(&self) {
         let entries = browse(self.cluster, self.topic).await;
         let middle = entries[entries.len() / 2].stored.as_ref().expect("a place");
-        let request = PurgeMessagesRequest {
-            topic: self.topic.to_owned(),
-            before_ms: middle.stored_ms,
-            ..Default::default()
-        };
-
-        let response = self.rpc.admin().purge_messages(request).await;
-        assert_eq!(response.expect("a response").into_inner().error, None);
+        let purge = PurgeMessages { topic: self.topic.to_owned(), before_ms: middle.stored_ms };
+        operation::apply(&self.rpc, Operation::PurgeMessages(purge)).await;
     }
 
     async fn await_timers(&self) {

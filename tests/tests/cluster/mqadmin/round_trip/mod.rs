@@ -6,10 +6,12 @@ mod readers;
 
 use std::time::Duration;
 
-use proto::admin::{BrowseMessagesRequest, BrowsedMessage, ResendMessageRequest};
+use proto::admin::operation::Kind;
+use proto::admin::{BrowseMessagesRequest, BrowsedMessage, ResendMessage};
 use raftmq_client::{LiteOffset, Message, SimpleConsumer};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tests::cluster::DRAIN;
+use tests::operation;
 use tests::{Cluster, eventually};
 
 use self::history::History;
@@ -49,16 +51,15 @@ async fn resend_any(cluster: &Cluster, random: &mut StdRng, topic: &str, group: 
     let entry = entries.swap_remove(random.random_range(0..entries.len()));
     let stored = entry.stored.expect("a place");
 
-    let request = ResendMessageRequest {
+    let request = ResendMessage {
         topic: topic.to_owned(),
         group: group.to_owned(),
         broker_name: stored.broker_name,
         queue_id: stored.queue_id,
         offset: stored.offset,
+        ..Default::default()
     };
-
-    let response = cluster.nodes[0].rpc().admin().resend_message(request).await;
-    assert_eq!(response.expect("a response").into_inner().error, None);
+    operation::apply(&cluster.nodes[0].rpc(), Kind::ResendMessage(request)).await;
 }
 
 /// Returns the number of entries that the export has left out.

@@ -41,6 +41,10 @@ impl DeliveryOps {
             return Ok(parsed.into_iter().map(|handle| handle.map(|_| ())).collect());
         }
         let subscription = SubscriptionKey { group, topic };
+        if let Some(earliest) = valid.iter().map(|handle| handle.delivery).min() {
+            self.clients.activity.acks.note(&subscription, earliest, Instant::now());
+        }
+
         let traced = self.look_up_traced(&subscription, &valid);
         let outcomes = self.propose_acks(&subscription, valid, deadline).await?;
         if let Some(traced) = traced {

@@ -1,5 +1,6 @@
 //! Generates commands: mostly about things that exist, sometimes with extreme values.
 
+mod dead_letters;
 mod placement;
 mod retention;
 mod rollouts;
@@ -34,7 +35,7 @@ use crate::machine::catalog::{
 use crate::machine::dead_letters::commands::MovedRetry;
 use crate::machine::dead_letters::{
     AppendDeadLetter, DeadLetter, DeadLetterExpired, MoveRetries, Redrive, RedriveToGroup,
-    ResendDeadLetters, SendBack, SkipRetries,
+    SendBack, SkipRetries,
 };
 use crate::machine::history::EndHistory;
 use crate::machine::lite::LiteCommand;
@@ -233,13 +234,7 @@ impl Generator<'_> {
             0..4 => self.with_message(Self::send).encode(),
             4..8 => self.pop().encode(),
             8..11 => self.with_message(Self::in_flight).encode(),
-            11 if self.one_in(6) => {
-                let group = self.one_of(["g", "fifo"]);
-                let letters = name(&format!("%DLQ%{group}"));
-                let offsets = (0..3).map(|_| self.offset(&letters, QueueId(0))).collect();
-                Command::ResendDeadLetters(ResendDeadLetters { group: name(group), offsets })
-                    .encode()
-            }
+            11 if self.one_in(3) => self.dead_letters().encode(),
             11..13 => self.offsets().encode(),
             13..15 => self.pending().encode(),
             15..17 => self.lite().encode(),

@@ -1,0 +1,39 @@
+//! The flags that select messages for an export, a redrive or a resend.
+
+use anyhow::Result;
+use clap::Args;
+use proto::{TagFilter, admin::Selection};
+
+use super::scan::parse_sql;
+
+#[derive(Debug, Args)]
+pub(crate) struct Filters {
+    /// Only messages with these tags: `a || b`.
+    #[arg(short = 's', long = "subExpression", value_parser = tags)]
+    tags: Option<String>,
+    /// Only messages with this key.
+    #[arg(short = 'k', long = "msgKey", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    key: Option<String>,
+    /// Only messages whose properties pass this SQL92 filter: `region = 'eu' AND amount > 100`.
+    #[arg(long, value_parser = parse_sql)]
+    sql: Option<String>,
+}
+
+fn tags(text: &str) -> Result<String> {
+    text.parse::<TagFilter>()?;
+    Ok(text.to_owned())
+}
+
+impl Filters {
+    /// The times are ms since 1970.
+    pub(crate) fn between(&self, from_ms: Option<u64>, until_ms: Option<u64>) -> Selection {
+        Selection {
+            from_ms: from_ms.unwrap_or(0),
+            // 0 would mean no bound.
+            until_ms: until_ms.map_or(0, |until| until.max(1)),
+            tags: self.tags.clone().unwrap_or_default(),
+            key: self.key.clone().unwrap_or_default(),
+            sql: self.sql.clone().unwrap_or_default(),
+        }
+    }
+}

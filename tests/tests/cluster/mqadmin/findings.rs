@@ -1,0 +1,111 @@
+//! What `mqadmin` says of consumers that work, and of messages that are skipped or still wait.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use raftmq_client::Message;
+use serde_json::{Value, json};
+use tests::cluster::CATCH_UP;
+use tests::{Cluster, eventually};
+
+use super::messages::{consume, consumer, producer};
+use super::shell::Shell;
+
+const HOUR: Duration = Duration::from_hours(1);
+
+async fn kinds(shell: &Shell<'_>, group: &str) -> Vec<Value> {
+    let progress = shell.json(&format!("consumerProgress -g {group}")).await;
+    progress["obstacles"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|one| one["kind"].clone())
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_in_the_cache_of_a_working_consumer_is_not_stuck() {
+    let cluster = Cluster::of(1).start().await;
+    let shell = Shell(&cluster);
+    shell.ok("updateTopic -t orders -w 1").await;
+    shell.ok("checkMsgSendRT -t orders -a 32").await;
+
+    // The working one gets its messages first, so they are the older ones.
+    let working = consumer(&cluster, "working", "orders").await;
+    let hung = consumer(&cluster, "hung", "orders").await;
+    let mut caches = [Vec::new(), Vec::new()];
+    for (consumer, cache) in [&working, &hung].into_iter().zip(&mut caches) {
+        eventually("it has all", CATCH_UP, async || {
+            cache.extend(consumer.receive(32, HOUR).await.unwrap_or_default());
+            if cache.len() == 32 { Ok(()) } else { Err(cache.len().to_string()) }
+        })
+        .await;
+    }
+
+    let mut cached = caches[0].iter();
+    let mut last_ack = Instant::now();
+    eventually("the hung consumer is found", Duration::from_mins(2), async || {
+        if last_ack.elapsed() > Duration::from_secs(5) {
+            working.ack(cached.next().expect("some are left")).await.expect("it is acknowledged");
+            last_ack = Instant::now();
+        }
+        let found = kinds(&shell, "hung").await;
+        if found == [json!("stuck_message")] { Ok(()) } else { Err(format!("{found:?}")) }
+    })
+    .await;
+    assert_eq!(kinds(&shell, "working").await, [Value::Null; 0]);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_is_found_while_it_waits_and_after_a_reset_has_skipped_it() {
+    let cluster = Cluster::of(1).start().await;
+    let shell = Shell(&cluster);
+    shell.ok("updateTopic -t orders -w 1 -a +message.type=MIXED").await;
+    let producer = producer(&cluster, "orders").await;
+
+    let delayed = Message::new("orders", "later").key("ann").deliver_at(SystemTime::now() + HOUR);
+    producer.send(delayed).await.expect("it is sent");
+    let by_key = shell.json("queryMsgByKey -t orders -k ann").await;
+    assert_eq!(by_key["pending"][0]["state"], "DELAYED");
+    let id = by_key["pending"][0]["id"].as_str().expect("an id");
+    assert_eq!(shell.json(&format!("queryMsgById -i {id}")).await["pending"], by_key["pending"]);
+
+    shell.ok("updateSubGroup -g billing").await;
+    shell.ok("sendMessage -t orders -p now").await;
+    let state = async || {
+        let found = shell.json("queryMsgByOffset -t orders -b broker-a -i 0 -o 0").await;
+        found["messages"][0]["tracks"][0]["state"].clone()
+    };
+    shell.ok("skipAccumulatedMessage -g billing -t orders --yes").await;
+    assert_eq!(state().await, "SKIPPED");
+
+    shell.ok("resetOffsetByTime -g billing -t orders -s 0 --yes").await;
+    consume(&consumer(&cluster, "billing", "orders").await, 1).await;
+    shell.ok("skipAccumulatedMessage -g billing -t orders --yes").await;
+    assert_eq!(state().await, "CONSUMED");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_timeline_of_an_imported_message_has_nothing_of_the_deleted_topic() {
+    let cluster = Cluster::of(1).start().await;
+    let shell = Shell(&cluster);
+    let create = "updateTopic -t orders -w 1 --trace true";
+    shell.ok(create).await;
+    let id = shell.json("sendMessage -t orders -p paid").await["message_id"].clone();
+    let query = format!("queryMsgById -t orders -i {}", id.as_str().expect("an id"));
+
+    let billing = consumer(&cluster, "billing", "orders").await;
+    consume(&billing, 1).await;
+    billing.close().await;
+    assert!(shell.ok(&query).await.contains("ACKNOWLEDGED"));
+
+    let file = shell.file("orders.jsonl", shell.ok("exportMessages -t orders").await);
+    shell.ok("deleteTopic -t orders --yes").await;
+    shell.ok(create).await;
+    shell.ok(&format!("importMessages -t orders -f {file}")).await;
+
+    let timeline = shell.ok(&query).await;
+    assert!(!timeline.contains("ACKNOWLEDGED") && !timeline.contains("REPEATED"), "{timeline}");
+    cluster.finish().await;
+}

@@ -1,0 +1,115 @@
+//! Redrives and resends by selection, and the dead letters of a deleted topic.
+
+use std::time::{Duration, Instant};
+
+use raftmq_client::{Message, SimpleConsumer};
+use serde_json::json;
+use tests::cluster::CATCH_UP;
+use tests::{Cluster, eventually};
+
+use super::messages::{consume, consumer, producer};
+use super::shell::{Shell, assert_has};
+
+/// Twelve orders of three customers, which `billing` has consumed and `shipping` has failed.
+async fn failed_orders() -> (Cluster, SimpleConsumer, SimpleConsumer) {
+    let cluster = Cluster::of(1).groups(2).set("limits.invisible_min", "1s").start().await;
+    let shell = Shell(&cluster);
+    for line in ["updateTopic -t orders -w 1", "updateSubGroup -g shipping -r 0"] {
+        shell.ok(line).await;
+    }
+    let billing = consumer(&cluster, "billing", "orders").await;
+    let shipping = consumer(&cluster, "shipping", "orders").await;
+    for group in ["billing", "shipping"] {
+        shell.ok(&format!("updateSubGroup -g {group}")).await;
+        shell.ok(&format!("resetOffsetByTime -g {group} -t orders -s 0 --yes")).await;
+    }
+
+    let producer = producer(&cluster, "orders").await;
+    for (number, customer) in (0..12).zip(["ann", "bob", "cyd"].iter().cycle()) {
+        let message = Message::new("orders", format!("{customer}-{number:02}")).key(*customer);
+        producer.send(message.property("amount", number.to_string())).await.expect("it is sent");
+    }
+    consume(&billing, 12).await;
+    eventually("all are dead letters", CATCH_UP, async || {
+        let _ = shipping.receive(32, Duration::from_secs(1)).await;
+        let plan = shell.json("dlqRedrive -g shipping --dryRun").await;
+        if plan["count"] == 12 { Ok(()) } else { Err(plan.to_string()) }
+    })
+    .await;
+    (cluster, billing, shipping)
+}
+
+async fn bodies(consumer: &SimpleConsumer, count: usize) -> String {
+    let mut bodies = consume(consumer, count).await;
+    bodies.sort();
+    String::from_utf8(bodies.join(&b' ')).expect("text")
+}
+
+async fn lag(shell: &Shell<'_>, group: &str) -> u64 {
+    shell.json(&format!("consumerProgress -g {group}")).await["lag"].as_u64().expect("a lag")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_takes_its_selection_to_one_consumer_group_at_its_rate() {
+    let (cluster, billing, shipping) = failed_orders().await;
+    let shell = Shell(&cluster);
+
+    assert_eq!(shell.json("dlqRedrive -g shipping -t other").await["count"], 0);
+    assert_eq!(shell.json("dlqRedrive -g shipping -e 2001-01-01").await["count"], 0);
+    assert_eq!(shell.json("dlqRedrive -g shipping -t orders -k bob").await["count"], 4);
+    assert_eq!([lag(&shell, "shipping").await, lag(&shell, "billing").await], [4, 0]);
+    assert_eq!(bodies(&shipping, 4).await, "bob-01 bob-04 bob-07 bob-10");
+
+    let shared = shell.json("dlqRedrive -g shipping --sql amount>9 --allGroups --yes").await;
+    assert_eq!([&shared["count"], &shared["other_groups"]], [&json!(1), &json!(["billing"])]);
+    assert_eq!([bodies(&shipping, 1).await, bodies(&billing, 1).await], ["cyd-11"; 2]);
+
+    let began = Instant::now();
+    assert_eq!(shell.json("dlqRedrive -g shipping --rate 2").await["count"], 7);
+    assert!(began.elapsed() >= Duration::from_secs(3), "the rate holds for both broker groups");
+    assert_eq!(bodies(&shipping, 7).await, "ann-00 ann-03 ann-06 ann-09 cyd-02 cyd-05 cyd-08");
+    assert_eq!([lag(&shell, "shipping").await, lag(&shell, "billing").await], [0, 0]);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_takes_the_originals_of_its_selection() {
+    let (cluster, billing, _shipping) = failed_orders().await;
+    let shell = Shell(&cluster);
+    let resend = "resendMessage -g billing -t orders -k ann";
+
+    assert_has(
+        &shell.exits(1, resend).await,
+        "resend 4 messages of orders to billing: confirm with --yes",
+    );
+    for _ in 0..2 {
+        assert_eq!(shell.json(&format!("{resend} --dryRun")).await["count"], 4);
+        assert_eq!(shell.json(&format!("{resend} --yes")).await["count"], 4);
+        assert_eq!([lag(&shell, "billing").await, lag(&shell, "shipping").await], [4, 0]);
+        assert_eq!(bodies(&billing, 4).await, "ann-00 ann-03 ann-06 ann-09");
+    }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_wait_until_their_topic_is_back() {
+    let (cluster, billing, shipping) = failed_orders().await;
+    let shell = Shell(&cluster);
+    billing.close().await;
+    shipping.close().await;
+    shell.ok("deleteTopic -t orders --yes").await;
+
+    assert_has(
+        &shell.exits(1, "dlqRedrive -g shipping").await,
+        "12 dead letters whose topic orders",
+    );
+    shell.ok("updateTopic -t orders -w 1").await;
+    assert_eq!(shell.json("dlqRedrive -g shipping --dryRun").await["stranded"], 12);
+
+    shell.ok("resetOffsetByTime -g shipping -t orders -s 0 --yes").await;
+    assert_eq!(shell.json("dlqRedrive -g shipping").await["count"], 12);
+    let shipping = consumer(&cluster, "shipping", "orders").await;
+    assert_eq!(consume(&shipping, 12).await.len(), 12);
+    assert_eq!(shell.json("dlqRedrive -g shipping").await["count"], 0);
+    cluster.finish().await;
+}

@@ -1,0 +1,65 @@
+// Reviews and confirms the actions of operations.rs in Chromium, and writes the pages' texts to shown.json.
+//
+// $ACTIONS lists them, each with its fields as a query. With $KILLS, that process dies after the review; the
+// plan is then reviewed again, and the first one is confirmed. Each confirmation is a double click.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { writeFileSync } = require('node:fs');
+const { test } = require('node:test');
+
+const { launchChromium } = require('./chromium');
+const { WAIT_MS } = require('./client');
+
+/** @type {string[]} */
+const actions = JSON.parse(process.env.ACTIONS);
+const kills = JSON.parse(process.env.KILLS);
+
+/** @param {import('playwright-core').Page} page */
+const textOf = async page => (await page.locator('main').innerText()).replace(/\s+/g, ' ');
+
+/**
+ * Submits the fields as the action's form or button does.
+ * @param {import('playwright-core').BrowserContext} context
+ * @param {string} action
+ */
+async function review(context, action) {
+  const page = await context.newPage();
+  await page.goto(new URL('/timers', process.env.CONSOLE).href);
+
+  await page.evaluate(path => {
+    const form = Object.assign(document.createElement('form'), { method: 'post', action: path });
+    document.body.appendChild(form).submit();
+  }, `/actions/${action}`);
+  await page.waitForURL(/actions/);
+  return page;
+}
+
+/** @param {import('playwright-core').Page} page */
+async function confirm(page) {
+  await page.getByRole('button', { name: 'Confirm' }).evaluate(button => {
+    button.click();
+    setTimeout(() => button.click(), 5);
+  });
+  await page.waitForURL(/confirm/);
+
+  const text = await textOf(page);
+  assert.doesNotMatch(text, /Request failed|has expired/);
+  return text;
+}
+
+test('the actions are reviewed and confirmed', async context => {
+  const browser = await launchChromium();
+  context.after(() => browser.close());
+  const tabs = await browser.newContext({ locale: 'en-US', timezoneId: 'UTC' });
+  tabs.setDefaultTimeout(WAIT_MS);
+  await tabs.addCookies([{ name: 'raftmq_zone', value: 'UTC', url: process.env.CONSOLE }]);
+  const reviewAll = () => Promise.all(actions.map(action => review(tabs, action)));
+
+  const pages = await reviewAll();
+  if (kills) process.kill(kills, 'SIGKILL');
+  const plans = await Promise.all((kills ? await reviewAll() : pages).map(textOf));
+  const outcomes = await Promise.all(pages.map(confirm));
+
+  writeFileSync('shown.json', JSON.stringify(plans.map((plan, index) => [plan, outcomes[index]])));
+});
