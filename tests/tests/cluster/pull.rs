@@ -177,7 +177,8 @@ async fn offset_reset_is_atomic() {
             && response.error.is_none()
         {
             assert!(moved, "the reset was acknowledged: {after:?}");
-            let reported: Vec<_> = response.queues.iter().map(|queue| queue.to_offset).collect();
+            let reported: Vec<_> =
+                operation::queues(response).iter().map(|queue| queue.to_offset).collect();
             assert_eq!(reported, after);
         }
         old.start();
