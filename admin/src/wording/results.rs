@@ -53,7 +53,11 @@ pub fn count(item: &MessageCount) -> Text {
         Kind::Replayed => text("{0} consumed messages delivered again", &[count]),
         Kind::Resent => text("{0} messages of {1} delivered again to {2}", &[count, topic, group]),
         Kind::Stranded => text(
-            "{0} dead letters whose topic {1} or lite topic was deleted (they can return once the topic is created again and {2} reads it)",
+            "{0} dead letters whose topic {1} or lite topic was deleted (they can return once their broker group has the topic again and {2} reads it)",
+            &[count, topic, group],
+        ),
+        Kind::Unwanted => text(
+            "{0} messages of {1} that the filter of {2} rejects (they are not delivered again)",
             &[count, topic, group],
         ),
         Kind::HeldBack => text("{0} held messages of {1} released", &[count, topic]),

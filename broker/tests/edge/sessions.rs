@@ -53,7 +53,7 @@ async fn consumers_are_listed_and_their_conflicts_named() {
     let a = node.client("consumer-a").await;
     let b = node.client("consumer-b").await;
     let _a = introduce(&a, "x").await;
-    let _b = introduce(&b, "y").await;
+    let killed = introduce(&b, "y").await;
     let listed = eventually("both are listed", || async {
         let listed = connections(&a).await;
         (listed.connections.len() == 2).then_some(listed)
@@ -64,6 +64,18 @@ async fn consumers_are_listed_and_their_conflicts_named() {
     assert_eq!(first.topics["t"], "x");
     assert_eq!(listed.conflicts.len(), 1);
     assert!(listed.conflicts[0].contains("consumer-a") && listed.conflicts[0].contains('y'));
+
+    // As after a kill, its stream breaks without a goodbye.
+    drop(killed);
+    let listed = eventually("the killed one is not listed", || async {
+        let listed = connections(&a).await;
+        (listed.connections.len() == 1).then_some(listed)
+    })
+    .await;
+    assert_eq!(
+        (listed.connections[0].client_id.as_str(), listed.conflicts.len()),
+        ("consumer-a", 0)
+    );
     node.stop().await;
 }
 

@@ -245,7 +245,7 @@ pub(crate) enum Command {
     ExportMessages(files::export::Export),
     /// Loads a file from exportMessages, or plain lines, into a topic.
     ImportMessages(files::import::Import),
-    /// Delivers a stored message again, to one consumer group.
+    /// Delivers stored messages again, to one consumer group.
     ResendMessage(resend::Resend),
     /// Deletes the messages of a topic up to a time.
     PurgeMessages(purge::Purge),

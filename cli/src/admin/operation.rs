@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use proto::admin::{Error, MessageCount, message_count, operation::Kind};
+use proto::admin::{Error, MessageCount, error::Fate, message_count, operation::Kind};
 use raftmq_admin::{Summary, wording};
 use serde::Serialize;
 use serde_json::json;
@@ -109,6 +109,10 @@ pub(super) fn report(summary: &Summary, mut report: Report) -> Report {
     }
 
     let Some(error) = summary.error() else { return report };
+    if error.fate() == Fate::Unknown {
+        report = report.line("a broker group whose outcome is unknown may have done more");
+    }
+
     let outcomes: Vec<_> = summary
         .outcomes()
         .map(|outcome| {

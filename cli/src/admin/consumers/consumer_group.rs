@@ -7,8 +7,8 @@ use clap::{ArgAction, Args};
 use proto::{
     ConsumerGroup, Topic,
     admin::{
-        GroupConfig, GroupProgressRequest, GroupSpec, LimitedKind, ListGroupsRequest,
-        QueueProgress, RetryBackoff, operation::Kind,
+        GroupConfig, GroupProgressRequest, GroupProgressResponse, GroupSpec, LimitedKind,
+        ListGroupsRequest, QueueProgress, RetryBackoff, operation::Kind,
     },
     lite::AllGroupAttributes,
     spec::{Order, attribute_changes},
@@ -204,13 +204,23 @@ pub(crate) async fn queues(
     group: &str,
     topic: Option<&Topic>,
 ) -> Result<Vec<QueueProgress>> {
+    let GroupProgressResponse { error, queues } = reachable_queues(session, group, topic).await?;
+    Failure::of(error)?;
+    Ok(queues)
+}
+
+/// Like [`queues`], but with any queue it leaves the error of other broker groups in the response.
+pub(super) async fn reachable_queues(
+    session: &Session,
+    group: &str,
+    topic: Option<&Topic>,
+) -> Result<GroupProgressResponse> {
     let topic = topic.map(Topic::to_string).unwrap_or_default();
     let request = GroupProgressRequest { group: group.to_owned(), topic };
-    let response = session.call(request).await?;
-    let mut queues = response.queues;
-    let key = |q: &QueueProgress| (q.topic.clone(), q.broker_name.clone(), q.queue_id);
-    queues.sort_by_key(key);
-    Ok(queues)
+    let response = session.partial(request).await?;
+
+    Failure::of(response.error.clone().filter(|_| response.queues.is_empty()))?;
+    Ok(response)
 }
 
 #[derive(Debug, Args)]

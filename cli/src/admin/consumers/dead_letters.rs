@@ -8,6 +8,7 @@ use proto::{
     ConsumerGroup, Topic,
     admin::{RedriveDeadLetters, message_count::Kind::Resent, operation::Kind},
 };
+use raftmq_admin::Summary;
 use serde_json::json;
 
 use crate::{
@@ -50,17 +51,23 @@ pub(crate) struct Redrive {
 impl Redrive {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let group = self.group.as_str();
+        let selection = self.times.selection(&self.filters);
+        self.filters.check(&selection)?;
+
         let redrive = Kind::RedriveDeadLetters(RedriveDeadLetters {
             group: group.to_owned(),
             max: self.max,
             all_groups: self.all_groups,
             topic: self.topic.as_ref().map(Topic::to_string).unwrap_or_default(),
-            selection: Some(self.times.selection(&self.filters)),
+            selection: Some(selection),
             rate: self.rate.map_or(0, NonZeroU32::get),
         });
         let summary = if self.all_groups {
-            let question = format!("redrive the dead letters of {group} to every consumer group");
-            self.flags.run(session, redrive, |_| Some(question)).await?
+            let ask = |plan: &Summary| {
+                let count = plan.count(Resent, group);
+                Some(format!("redrive {count} dead letters of {group} to every consumer group"))
+            };
+            self.flags.run(session, redrive, ask).await?
         } else {
             self.flags.run_unasked(session, redrive).await?
         };

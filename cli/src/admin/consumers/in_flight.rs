@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::{
     admin::{session::Session, ui::time::format_time},
+    failure::Failure,
     output::{Report, Rows},
 };
 
@@ -35,7 +36,9 @@ impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let topic = self.topic.map(|topic| topic.to_string()).unwrap_or_default();
         let request = ListInFlightRequest { group: self.group.to_string(), topic, max: self.max };
-        let response = session.call(request).await?;
+        let response = session.partial(request).await?;
+        Failure::of(response.error.clone().filter(|_| response.messages.is_empty()))?;
+
         let header =
             ["topic", "broker", "queue", "offset", "held by", "attempt", "since", "due", ""];
         let mut rows = Rows::new(header);
@@ -56,7 +59,7 @@ impl List {
         let group = self.group.as_str();
         let truncated = response.truncated;
         let json = json!({ "group": group, "messages": json, "truncated": truncated });
-        let report = Report::new(json).rows(rows);
+        let report = Report::new(json).rows(rows).beside(response.error);
         if !truncated {
             return Ok(report);
         }

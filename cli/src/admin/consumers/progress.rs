@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use clap::Args;
-use proto::admin::{GroupStats, ListStatsRequest, QueueProgress};
+use proto::admin::{GroupProgressResponse, GroupStats, ListStatsRequest, QueueProgress};
 use proto::{ConsumerGroup, Topic, v2::MessageType};
 use serde_json::json;
 
 use super::connections::{connections, is_producer};
-use super::consumer_group::{find, groups, lag, queues};
+use super::consumer_group::{find, groups, lag, queues, reachable_queues};
 use super::obstacles::Obstacles;
 use super::rollouts::{self, Rollout};
 use crate::admin::session::Session;
@@ -37,13 +37,13 @@ impl Progress {
     }
 
     async fn of_one(&self, session: &Session, group: &ConsumerGroup) -> Result<Report> {
-        let all = queues(session, group.as_str(), None).await?;
+        let all = reachable_queues(session, group.as_str(), None).await?;
         let stats = group_stats(session, group).await;
         let parts = stats.as_deref().unwrap_or_default();
         let obstacles = Obstacles::of(group, parts, self.topic.as_ref().map(Topic::as_str));
 
         // A group whose settings were deleted may still have offsets, and one that is refused has neither.
-        if all.is_empty() && obstacles.is_empty() && find(session, group).await?.is_none() {
+        if all.queues.is_empty() && obstacles.is_empty() && find(session, group).await?.is_none() {
             // Broadcasting consumers store neither.
             let clients = connections(session).await?.connections;
             if !clients.iter().any(|client| client.group == group.as_str() && !is_producer(client))
@@ -51,8 +51,8 @@ impl Progress {
                 bail!(Failure::Rejected(format!("consumer group {group} does not exist")));
             }
         }
-        let queues = match &self.topic {
-            Some(topic) => queues(session, group.as_str(), Some(topic)).await?,
+        let GroupProgressResponse { error, queues } = match &self.topic {
+            Some(topic) => reachable_queues(session, group.as_str(), Some(topic)).await?,
             None => all,
         };
         let mut rows = Rows::new([
@@ -114,7 +114,9 @@ impl Progress {
             json["obstacles"] = obstacles.json();
         }
 
-        let mut report = Report::new(json).rows(rows).line(format!("total lag: {total}"));
+        let at_least = if error.is_some() { "at least " } else { "" };
+        let report = Report::new(json).rows(rows).line(format!("total lag: {at_least}{total}"));
+        let mut report = report.beside(error);
         for (topic, lags) in by_priority {
             let lags = lags.iter().rev().map(|(priority, lag)| format!("{priority}: {lag}"));
             report = report

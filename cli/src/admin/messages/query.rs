@@ -267,7 +267,7 @@ impl Print {
             found = self.scan(session, &request).await?;
         }
         let advice = if is_short(&found) { "narrow the time" } else { RAISE_LIMIT };
-        Ok(list(&found, self.body, advice))
+        Ok(list(&found, self.body, advice).beside(found.error))
     }
 
     fn to_tail<'a>(&'a self, session: &'a Session, as_json: bool) -> Tail<'a> {
@@ -299,7 +299,7 @@ impl Print {
         session: &Session,
         request: &QueryMessagesRequest,
     ) -> Result<QueryMessagesResponse, Failure> {
-        let mut found = query(session, request.clone()).await?;
+        let mut found = search(session, request.clone()).await?;
         found.messages.retain(|stored| {
             let system =
                 stored.message.as_ref().and_then(|message| message.system_properties.as_ref());

@@ -117,8 +117,11 @@ impl Resend {
         ensure!(!topic.is_dead_letters(), "dlqRedrive resends a selection of dead letters");
 
         let [begin, end] = [self.begin, self.end].map(|time| time.map(|time| time.timestamp().0));
+        let selection = self.filters.between(begin, end);
+        self.filters.check(&selection)?;
+
         let resend = Kind::ResendMessage(ResendMessage {
-            selection: Some(self.filters.between(begin, end)),
+            selection: Some(selection),
             rate: self.rate.map_or(0, NonZeroU32::get),
             ..self.request()
         });
@@ -134,7 +137,8 @@ impl Resend {
             "count": summary.count(Resent, group.as_str()),
         });
         let report = Report::new(json).line(format!("{verb} {}", in_words(&summary)));
-        Ok(operation::report(&summary, report))
+        let note = operation::staying_note(&summary).filter(|_| !summary.is_plan());
+        Ok(operation::report(&summary, report.note(note)))
     }
 
     fn request(&self) -> ResendMessage {

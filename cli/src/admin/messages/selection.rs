@@ -1,6 +1,6 @@
 //! The flags that select messages for an export, a redrive or a resend.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use proto::{TagFilter, admin::Selection};
 
@@ -25,6 +25,16 @@ fn tags(text: &str) -> Result<String> {
 }
 
 impl Filters {
+    /// Refuses the likely mistakes in a selection of messages that will be delivered again.
+    pub(crate) fn check(&self, selection: &Selection) -> Result<()> {
+        let is_blank = self.tags.as_ref().is_some_and(|tags| tags.trim().is_empty());
+        ensure!(!is_blank, "--subExpression is empty; give '*' for all tags");
+
+        let is_reversed = (1..=selection.from_ms).contains(&selection.until_ms);
+        ensure!(!is_reversed, "--beginTimestamp must be before --endTimestamp");
+        Ok(())
+    }
+
     /// The times are ms since 1970.
     pub(crate) fn between(&self, from_ms: Option<u64>, until_ms: Option<u64>) -> Selection {
         Selection {

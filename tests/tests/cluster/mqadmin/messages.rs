@@ -11,7 +11,7 @@ use tests::{Cluster, eventually};
 
 use super::shell::{Shell, assert_has};
 
-fn config(cluster: &Cluster) -> ClientConfig {
+pub(super) fn config(cluster: &Cluster) -> ClientConfig {
     ClientConfig::new(&cluster.nameservers[0].address.to_string()).expect("an address")
 }
 

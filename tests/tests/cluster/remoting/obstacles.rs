@@ -12,7 +12,7 @@ use tests::security::{Secured, secret_key};
 use tests::{Cluster, eventually};
 
 use super::messages::connect;
-use super::{GROUP, TOPIC, commit, heartbeat, locks, open_served, pull, send};
+use super::{GROUP, TOPIC, commit, heartbeat, locks, open_served, pull, send, send_back, ticket};
 use crate::delivery::admin;
 
 const LOCK: i32 = 41;
@@ -113,6 +113,20 @@ async fn a_message_that_was_pulled_and_is_not_committed_is_named() {
 
     consumer.ok(commit(2)).await;
     assert_eq!(obstacles(&cluster, GROUP).await, [] as [Value; 0]);
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_that_waits_for_its_time_is_named_although_the_lag_is_0() {
+    let cluster = Cluster::of(1).start().await;
+    let mut consumer = connect(&cluster, 1).await;
+    let sent = consumer.ok(send(TOPIC, "body")).await;
+    consumer.ok(heartbeat("member")).await;
+    consumer.ok(send_back(ticket(&sent)).with("delayLevel", 18)).await;
+    consumer.ok(commit(1)).await;
+
+    until_obstacle(&cluster, GROUP, "retrying").await;
+    assert_eq!(admin(&cluster, &format!("consumerProgress -g {GROUP}")).await["lag"], 0);
     cluster.finish().await;
 }
 

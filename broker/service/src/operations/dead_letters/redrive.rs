@@ -57,7 +57,8 @@ impl DeadLetterOps {
         &self,
         group: &ConsumerGroup,
         to_all: bool,
-        letters: &[PendingLetter],
+        target: &Topic,
+        offsets: &[QueueOffset],
         deadline: Instant,
     ) -> Result<u64, Error> {
         let name = dead_letter_topic(group);
@@ -65,16 +66,16 @@ impl DeadLetterOps {
             let oldest = state.first_pending_dead_letters(&name, QueueOffset(0), 1).pop();
             (state.resent_dead_letters(&name), oldest)
         });
-        if resent >= MAX_RESENT && oldest != letters.first().map(|letter| letter.offset) {
+        if resent >= MAX_RESENT && oldest.as_ref() != offsets.first() {
             let why = "100,000 were resent past an older one, which is the limit; redrive or discard the oldest first";
             return Err(Error::BadSetting { field: "dead letters", why });
         }
 
-        let returned = |letter: &PendingLetter| ReturnedLetter {
-            offset: letter.offset,
-            successor: letter.destination.clone(),
+        let returned = |offset: &QueueOffset| ReturnedLetter {
+            offset: *offset,
+            successor: Some(target.clone()),
         };
-        let letters = letters.iter().map(returned).collect();
+        let letters = offsets.iter().map(returned).collect();
         let command = ReturnDeadLetters { group: group.clone(), to_all, letters };
         match self.replica.propose(&Command::ReturnDeadLetters(command), deadline).await? {
             Outcome::Redriven { count, .. } => Ok(count.into()),

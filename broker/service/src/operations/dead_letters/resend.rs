@@ -2,10 +2,12 @@
 
 use std::time::Instant;
 
-use proto::{ConsumerGroup, Queue, QueueOffset, Topic, admin::DeadLetterInfo, queues};
+use proto::{ConsumerGroup, Filter, Queue, QueueOffset, Topic, admin::DeadLetterInfo, queues};
 
 use super::DeadLetterOps;
+use crate::machine::MessageRef;
 use crate::machine::dead_letters::{FailureCommand, ResendMessage};
+use crate::operations::messages::StoredMessage;
 use crate::replica::Error;
 use crate::replica::error::store;
 
@@ -42,6 +44,25 @@ impl DeadLetterOps {
         deadline: Instant,
     ) -> Result<(), Error> {
         self.propose_failure(FailureCommand::Resend(resend), deadline).await.map(drop)
+    }
+
+    /// Whether all of `filters` would reject the message if it were in `target`. One that cannot be
+    /// read now is not rejected. Blocks while it reads the log.
+    pub(crate) fn is_rejected(
+        &self,
+        filters: &[Filter],
+        target: &Topic,
+        queue: &Queue,
+        offset: QueueOffset,
+    ) -> bool {
+        let Ok(Some(entry)) = self.view.queue_entry(&queue.topic, queue.id, offset) else {
+            return false;
+        };
+        let at = MessageRef::new(queue.id, &entry);
+        let Ok(Some(bytes)) = self.view.read_message(&queue.topic, at) else { return false };
+
+        let stored = StoredMessage { topic: target, at, bytes: &bytes };
+        filters.iter().all(|filter| matches!(self.messages.read_matching(filter, stored), Ok(None)))
     }
 
     /// `None` unless the entry is a retained dead letter.

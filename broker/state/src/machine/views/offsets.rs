@@ -175,7 +175,7 @@ impl State {
     }
 
     /// The messages at these offsets, without the copies that are for another consumer group.
-    fn count_for(
+    pub(super) fn count_for(
         &self,
         group: &ConsumerGroup,
         topic: &Topic,

@@ -49,7 +49,8 @@ impl State {
                     .map_or(0, |subscription| subscription.in_flight.count_below(queue, end));
                 let name = self.catalog.groups.name(group);
                 let set_aside = self.set_aside_below(name, topic, queue, end.min(next));
-                let count = end.0.saturating_sub(next.0) + in_flight as u64 + set_aside;
+                let undelivered = self.count_for(name, topic, queue, &(next..end));
+                let count = undelivered + in_flight as u64 + set_aside;
                 if count > 0 {
                     *unread.entry(name.clone()).or_default() += count;
                 }

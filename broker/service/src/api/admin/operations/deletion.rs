@@ -67,7 +67,11 @@ impl Run<'_> {
         if self.outcome.next.is_none() {
             let topic = purge.topic.clone();
             let request = PreviewDeletionRequest { topic, skip_queues: true, ..Default::default() };
-            self.count(request).await?.into_iter().for_each(|item| self.keep(item));
+            let mut staying = self.count(request).await?;
+
+            // Only the purge itself shows which of the copies it leaves.
+            staying.retain(|item| !(self.is_plan && item.kind() == Kind::Copies));
+            staying.into_iter().for_each(|item| self.keep(item));
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use proto::admin::{
     MessageCount, MessageCursor, OperationCursor, RedriveDeadLetters, ResendDeadLetters, Selection,
 };
 use proto::operation::add_count;
-use proto::{ConsumerGroup, QueueOffset, Topic};
+use proto::{ConsumerGroup, Queue, QueueOffset, Topic};
 
 use super::Run;
 use super::pace::{Pace, STEP_MESSAGES};
@@ -127,7 +127,7 @@ impl Run<'_> {
         run_blocking(move || offsets.into_iter().map(locate).collect()).await
     }
 
-    /// Returns the number of those that have a destination.
+    /// Returns the number of those that are delivered again. The others stay pending.
     async fn return_letters(
         &mut self,
         group: &ConsumerGroup,
@@ -161,19 +161,29 @@ impl Run<'_> {
         };
         let mut total = 0;
         for alike in letters.chunk_by(is_alike) {
-            let count = if self.is_plan {
-                alike.len() as u64
+            let Some(target) = &alike[0].destination else { continue };
+            let queue = Queue { topic: dead_letter_topic(group), id: DEAD_LETTER_QUEUE };
+            let mut places = Vec::from_iter(alike.iter().map(|one| (queue.clone(), one.offset)));
+            if !to_all {
+                places = self.wanted(group, target, places).await;
+            }
+
+            let offsets = Vec::from_iter(places.into_iter().map(|(_, offset)| offset));
+            let count = if self.is_plan || offsets.is_empty() {
+                offsets.len() as u64
             } else {
-                self.broker.dead_letters.return_letters(group, to_all, alike, self.deadline).await?
+                let ops = &self.broker.dead_letters;
+                ops.return_letters(group, to_all, target, &offsets, self.deadline).await?
             };
             total += count;
 
             let topic = name(alike[0].first_topic.as_ref());
             self.outcome.add_effect(Kind::Resent, topic, group.as_str(), count);
-            let shared = alike[0].destination.iter().filter(|_| to_all);
-            let readers = shared.flat_map(|topic| view.read(|state| state.groups_reading(topic)));
-            for other in readers.filter(|reader| reader != group) {
-                self.outcome.add_effect(Kind::Resent, topic, other.as_str(), count);
+            if to_all {
+                let readers = view.read(|state| state.groups_reading(target));
+                for other in readers.iter().filter(|reader| *reader != group) {
+                    self.outcome.add_effect(Kind::Resent, topic, other.as_str(), count);
+                }
             }
         }
         Ok(total)

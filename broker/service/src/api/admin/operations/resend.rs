@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
+use gateway_core::run_blocking;
 use proto::admin::message_count::Kind;
-use proto::admin::{self, MessageCursor, OperationCursor, Selection};
+use proto::admin::{self, MessageCount, MessageCursor, OperationCursor, Selection};
+use proto::operation::add_count;
 use proto::{ConsumerGroup, Filter, Queue, QueueId, QueueOffset, Timestamp, Topic};
 
 use super::Run;
@@ -14,8 +16,10 @@ use crate::machine::dead_letters::ResendMessage;
 use crate::machine::{EntryKind, Rejection};
 use crate::operations::MessageQuery;
 use crate::operations::queries::Browse;
-use crate::replica::Error;
 use crate::replica::error::store;
+use crate::replica::{Error, SubscriptionKey};
+
+pub(super) type Place = (Queue, QueueOffset);
 
 impl Run<'_> {
     pub(super) async fn resend(&mut self, resend: admin::ResendMessage) -> Result<(), Error> {
@@ -33,7 +37,8 @@ impl Run<'_> {
         if !held.contains(&offset) {
             return Err(Rejection::OffsetOutOfRange { min: held.start, max: held.end }.into());
         }
-        self.resend_all(&[ResendMessage { group, topic, queue, offset }]).await
+        let place = (Queue { topic: topic.clone(), id: queue }, offset);
+        self.resend_all(&group, &topic, vec![place]).await.map(drop)
     }
 
     async fn resend_matches(
@@ -62,12 +67,11 @@ impl Run<'_> {
                 let offset = found.entry.offset;
                 let kind = view.read(|state| state.entry_kind(&queue, offset));
                 if kind.map_err(|error| store(&error))? == Some(EntryKind::Original) {
-                    let Queue { topic, id: queue } = queue;
-                    originals.push(ResendMessage { group: group.clone(), topic, queue, offset });
+                    originals.push((queue, offset));
                 }
             }
-            self.resend_all(&originals).await?;
-            pace.after(originals.len() as u64).await;
+            let resent = self.resend_all(group, topic, originals).await?;
+            pace.after(resent).await;
 
             cursor = page.next;
             if cursor.is_none() {
@@ -79,9 +83,22 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Keeps their order, because it proposes them in it.
-    async fn resend_all(&mut self, resends: &[ResendMessage]) -> Result<(), Error> {
+    /// Keeps their order, because it proposes them in it. Returns their number.
+    async fn resend_all(
+        &mut self,
+        group: &ConsumerGroup,
+        topic: &Topic,
+        places: Vec<Place>,
+    ) -> Result<u64, Error> {
         let broker = self.broker;
+        let resend = |(Queue { topic, id }, offset): Place| ResendMessage {
+            group: group.clone(),
+            topic,
+            queue: id,
+            offset,
+        };
+        let resends: Vec<_> =
+            self.wanted(group, topic, places).await.into_iter().map(resend).collect();
 
         // An offloaded message may be fetched before it is proposed, so it goes alone.
         let is_local = |ResendMessage { topic, queue, offset, .. }: &ResendMessage| {
@@ -97,12 +114,44 @@ impl Run<'_> {
             let mut failures = join_all(calls).await;
             failures.retain(Result::is_err);
 
-            let ResendMessage { group, topic, .. } = &batch[0];
             let done = (batch.len() - failures.len()) as u64;
             self.outcome.add_effect(Kind::Resent, topic.as_str(), group.as_str(), done);
             failures.into_iter().collect::<Result<(), _>>()?;
         }
-        Ok(())
+        Ok(resends.len() as u64)
+    }
+
+    /// Leaves out and counts the messages that every connected member of the consumer group would
+    /// skip in `target`.
+    pub(super) async fn wanted(
+        &mut self,
+        group: &ConsumerGroup,
+        target: &Topic,
+        mut places: Vec<Place>,
+    ) -> Vec<Place> {
+        let key = SubscriptionKey { group: group.clone(), topic: target.clone() };
+        let filters = self.broker.rollouts.present_filters(&key);
+        let takes_all = |filter: &Filter| matches!(filter, Filter::Tags(tags) if tags.is_all());
+        if filters.is_empty() || filters.iter().any(takes_all) {
+            return places;
+        }
+
+        let all = places.len();
+        let ops = Arc::clone(&self.broker.dead_letters);
+        let wanted = run_blocking(move || {
+            places.retain(|(queue, offset)| !ops.is_rejected(&filters, &key.topic, queue, *offset));
+            places
+        })
+        .await;
+
+        let unwanted = MessageCount {
+            kind: Kind::Unwanted.into(),
+            topic: target.to_string(),
+            group: group.to_string(),
+            count: (all - wanted.len()) as u64,
+        };
+        add_count(&mut self.outcome.staying, unwanted);
+        wanted
     }
 }
 
