@@ -273,9 +273,9 @@ fn console_and_mqadmin_do_what_their_plans_say() {
             let (in_browser, in_mqadmin): (Vec<_>, Vec<_>) =
                 cases.iter().partition(|case| case.is_in_browser);
 
-            let second = cluster.groups[1].nodes[0].process();
+            let second = cluster.groups[1].nodes[0].process().pid();
             let mut shown =
-                run_browser(&cluster, &in_browser, second.pid().filter(|_| has_one_down)).await;
+                run_browser(&cluster, &in_browser, second.filter(|_| has_one_down)).await;
             shown.extend(join_all(in_mqadmin.iter().map(|case| case.run_mqadmin(&cluster))).await);
 
             if has_one_down {

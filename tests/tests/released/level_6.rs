@@ -104,15 +104,17 @@ struct ResendResponse {
 
 /// Returns the number of messages that were resent.
 async fn resend_first_dead_letter(cluster: &Cluster) -> u64 {
-    let endpoint =
-        tonic::transport::Endpoint::from_shared(format!("http://{}", cluster.nodes[0].address));
+    let endpoint = tonic::transport::Endpoint::from_shared(format!(
+        "http://{}",
+        cluster.nodes[0].addresses.client
+    ));
     let mut client = tonic::client::Grpc::new(endpoint.expect("an address").connect_lazy());
     client.ready().await.expect("a connection");
 
     let request =
         ResendRequest { group: REFUNDS.0.into(), broker_name: "broker-a".into(), offsets: vec![0] };
     let path = "/raftmq.admin.v1.Admin/ResendDeadLetters".parse().expect("a path");
-    let codec = proto::codec::Codec::<ResendRequest, ResendResponse>::default();
+    let codec = tonic_prost::ProstCodec::<ResendRequest, ResendResponse>::default();
     client
         .unary(tonic::Request::new(request), path, codec)
         .await

@@ -110,9 +110,7 @@ fn remedy(hold: &RetentionHold) -> String {
     if group.is_empty() {
         "ask an operator, who sees the consumer group with this command".to_owned()
     } else if hold.is_dead_letters {
-        format!(
-            "run `mqadmin dlqRedrive -g {group} --groupOnly`, or give them up with `mqadmin {give_up}`"
-        )
+        format!("run `mqadmin dlqRedrive -g {group}`, or give them up with `mqadmin {give_up}`")
     } else {
         format!(
             "let it consume them, or give them up with `mqadmin {give_up}`, or for good with \

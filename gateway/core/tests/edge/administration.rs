@@ -82,7 +82,7 @@ async fn a_change_must_be_made_everywhere_or_wherever_its_object_is() {
     let cases = [
         (Change::DeleteTopic("orders".into()), None),
         (Change::DeleteGroup("audit".into()), None),
-        (quota, Some("broker-b: broker-b; the other broker groups have the quota")),
+        (quota, Some("done on broker-a; refused by broker-b: broker-b")),
     ];
     for (change, expected) in cases {
         let request = ChangeRequest { change: Some(change) };

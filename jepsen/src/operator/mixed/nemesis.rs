@@ -62,7 +62,7 @@ pub(super) async fn redrive_dead_letters(mqadmin: &Mqadmin<'_>) -> Result<()> {
     loop {
         sleep(REDRIVE_PAUSE).await;
         for group in failing_groups() {
-            let line = format!("dlqRedrive -g {} --groupOnly", group.name);
+            let line = format!("dlqRedrive -g {}", group.name);
             mqadmin.attempt(Action::Redrive, &line, &[]).await?;
         }
     }

@@ -49,9 +49,9 @@ async fn dead_letters_are_found_and_redriven_to_their_group_alone() {
         let found = admin(&cluster, &format!("{query} -t %DLQ%billing")).await;
         assert_eq!(found["messages"].as_array().map(Vec::len), Some(count), "{query}");
     }
-    assert_eq!(admin(&cluster, "dlqRedrive -g billing -m 2 --groupOnly").await["count"], 2);
+    assert_eq!(admin(&cluster, "dlqRedrive -g billing -m 2").await["count"], 2);
     assert_eq!(
-        admin(&cluster, "dlqRedrive -g billing").await["other_groups"],
+        admin(&cluster, "dlqRedrive -g billing --allGroups --yes").await["other_groups"],
         serde_json::json!(["healthy"])
     );
     node.stop().await;

@@ -102,9 +102,10 @@ async fn a_failed_deletion_deletes_nothing_later_and_its_leftovers_are_shown() {
         "updateQuota -t orders --messages 9000",
     ];
     let outputs = run_without_a_group(&shell, &deletions).await;
-    assert_has(&outputs[0], "no broker group has confirmed the deletion; no answer from broker-b");
+    assert_has(&outputs[0], "broker-b: ");
+    assert!(!outputs[0].contains("done on"), "{}", outputs[0]);
     for output in &outputs[1..4] {
-        assert_has(output, "deleted on broker-a; no answer from broker-b");
+        assert_has(output, "partly applied: done on broker-a; not done on broker-b");
     }
 
     // The quota shows that the returning broker group has compared itself with the other.

@@ -1,7 +1,8 @@
 //! What `mqadmin` says of consumers that work, and of messages that are skipped or still wait.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use proto::clock::wall_now;
 use raftmq_client::Message;
 use serde_json::{Value, json};
 use tests::cluster::CATCH_UP;
@@ -63,7 +64,8 @@ async fn a_message_is_found_while_it_waits_and_after_a_reset_has_skipped_it() {
     shell.ok("updateTopic -t orders -w 1 -a +message.type=MIXED").await;
     let producer = producer(&cluster, "orders").await;
 
-    let delayed = Message::new("orders", "later").key("ann").deliver_at(SystemTime::now() + HOUR);
+    let due = UNIX_EPOCH + Duration::from_millis(wall_now().0) + HOUR;
+    let delayed = Message::new("orders", "later").key("ann").deliver_at(due);
     producer.send(delayed).await.expect("it is sent");
     let by_key = shell.json("queryMsgByKey -t orders -k ann").await;
     assert_eq!(by_key["pending"][0]["state"], "DELAYED");
