@@ -10,6 +10,8 @@
 //! | `pending` | searches delayed and half messages |
 //! | `wording` | the English texts of counts, outcomes, findings and causes of errors |
 
+#![cfg_attr(not(test), warn(clippy::unwrap_used))]
+
 mod client;
 mod operation;
 mod pending;

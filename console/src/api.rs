@@ -151,6 +151,20 @@ impl Api {
         problem.map_or(Ok(response), Err)
     }
 
+    /// The part that `pick` takes from the broker groups that respond. A failure counts only if
+    /// they do not have it.
+    pub(crate) async fn find<R: Call, T>(
+        &self,
+        message: R,
+        pick: impl FnOnce(R::Response) -> Option<T>,
+    ) -> Result<Option<T>, Problem> {
+        let (response, problem) = self.partial(message, timeout_of::<R>()).await;
+        match (pick(response), problem) {
+            (None, Some(problem)) => Err(problem),
+            (found, _) => Ok(found),
+        }
+    }
+
     /// The response, even if partial. A failure is reported on the page.
     pub(crate) async fn read<R: Call>(&self, message: R) -> R::Response {
         let (response, problem) = self.partial(message, timeout_of::<R>()).await;

@@ -11,8 +11,10 @@ use minijinja::{Value, context};
 use proto::{
     Topic,
     admin::{
-        AlterSpecRequest, Error, MessageCount, ResolveTransactionRequest, TransferLeaderRequest,
-        error::Fate, operation::Kind,
+        AlterSpecRequest, DescribeTopicRequest, Error, MessageCount, ResolveTransactionRequest,
+        TopicInfo, TopicSpec, TransferLeaderRequest,
+        error::{Cause, Fate},
+        operation::Kind,
     },
     users::ChangeUserRequest,
     v2,
@@ -33,13 +35,41 @@ const QUEUES_SHOWN: usize = 128;
 
 #[derive(Clone)]
 pub(crate) enum Step {
-    Alter(Box<AlterSpecRequest>),
+    Alter(Box<Alteration>),
     /// The plan of an operation.
     Operation(Box<Summary>),
     Resolve(ResolveTransactionRequest),
     Transfer(TransferLeaderRequest),
     ChangeUser(ChangeUserRequest),
     Send(Topic, v2::Message),
+}
+
+#[derive(Clone)]
+pub(crate) struct Alteration {
+    pub(crate) request: AlterSpecRequest,
+    /// The broker groups that had the topic when its form was opened.
+    pub(crate) known_hosts: Vec<String>,
+}
+
+impl Alteration {
+    /// Fails if the request would create its topic again where it was deleted.
+    pub(crate) async fn check_hosts(&self, api: &Api) -> Result<(), Error> {
+        let Some(TopicSpec { topic, hosts, .. }) = &self.request.topic else { return Ok(()) };
+        let mut changed = Vec::from_iter(hosts.iter().map(|host| &host.broker_name));
+        changed.retain(|name| self.known_hosts.contains(name));
+        if changed.is_empty() {
+            return Ok(());
+        }
+
+        // The change itself reports a topic that is gone, or a broker group that is down.
+        let described = api.send(DescribeTopicRequest { topic: topic.clone() }).await?;
+        let Some(TopicInfo { placement, .. }) = described.topic else { return Ok(()) };
+        changed.retain(|name| placement.iter().all(|host| host.broker_name != **name));
+        let Some(name) = changed.first() else { return Ok(()) };
+
+        let message = format!("topic {topic} was deleted from {name}; open its form again");
+        Err(Error::new(Fate::Rejected, Cause::TopicNotFound, message))
+    }
 }
 
 impl Step {
@@ -189,10 +219,13 @@ impl Step {
 
     async fn try_execute(self, api: &Api) -> Result<Outcome, Error> {
         Ok(Outcome::done(match self {
-            Self::Alter(request) => match call(api, *request).await?.topic {
-                Some(_) => text("Topic saved.", &[]),
-                None => text("Consumer group saved.", &[]),
-            },
+            Self::Alter(alteration) => {
+                alteration.check_hosts(api).await?;
+                match call(api, alteration.request).await?.topic {
+                    Some(_) => text("Topic saved.", &[]),
+                    None => text("Consumer group saved.", &[]),
+                }
+            }
             Self::Operation(plan) => {
                 return Ok(applied(plan.confirm(api, TIME_LIMIT, &|_| ()).await?));
             }

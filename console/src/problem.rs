@@ -27,6 +27,11 @@ impl Problem {
     pub(crate) fn invalid(message: impl Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
+
+    /// For the error of a parser or a check, which is in English.
+    pub(crate) fn bad_value(error: impl Display) -> Self {
+        Self::invalid(introduced(tr("a value in the form is not valid"), error))
+    }
 }
 
 impl From<admin::Error> for Problem {
@@ -45,12 +50,16 @@ impl From<admin::Error> for Problem {
     }
 }
 
-/// A server's message is in English, so another language puts the cause before it.
+/// A server's message, with its cause.
 pub(crate) fn explained(cause: Cause, message: &str) -> String {
-    if Language::current() == Language::English {
-        return message.to_owned();
-    }
-
     let cause = wording::cause(cause).map(|cause| Text(cause).to_string());
-    format!("{} ({message})", cause.as_deref().unwrap_or(tr("the server reports an error")))
+    introduced(cause.as_deref().unwrap_or(tr("the server reports an error")), message)
+}
+
+/// Another language puts its own words before a message in English.
+fn introduced(words: &str, message: impl Display) -> String {
+    if Language::current() == Language::English {
+        return message.to_string();
+    }
+    format!("{words} ({message})")
 }

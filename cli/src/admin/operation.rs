@@ -170,6 +170,17 @@ pub(super) async fn staying_after(session: &Session, deletion: Kind) -> Option<S
     }
 }
 
+/// Adds the [`staying_note`] to the report of a redrive or a resend, which fails if it has left all messages.
+pub(super) fn report_resent(summary: &Summary, mut resent: Report) -> Report {
+    let has_left_all = summary.effects().is_empty() && summary.error().is_none();
+
+    resent = match staying_note(summary).filter(|_| !summary.is_plan()) {
+        Some(note) if has_left_all => resent.note(None).failing(note),
+        note => resent.note(note),
+    };
+    report(summary, resent)
+}
+
 pub(super) fn describe(counts: &[MessageCount]) -> String {
     Vec::from_iter(counts.iter().map(|item| wording::count(item).to_string())).join(", ")
 }

@@ -24,8 +24,8 @@ use crate::{
 async fn find(ctx: &mut RequestContext) -> Result<Option<GroupConfig>, Problem> {
     let name: ConsumerGroup = ctx.params.required("name")?;
     ctx.api.scope.group = Some(name.clone());
-    let groups = ctx.api.call(ListGroupsRequest {}).await?.groups;
-    Ok(groups.into_iter().find(|config| config.group == name.as_str()))
+    let is_named = |config: &GroupConfig| config.group == name.as_str();
+    ctx.api.find(ListGroupsRequest {}, |listed| listed.groups.into_iter().find(is_named)).await
 }
 
 fn steps(backoff_ms: &[u64]) -> String {
@@ -68,7 +68,7 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     if form.has("backoff") && form.is_changed("backoff") {
         let steps = form.list("backoff").into_iter().map(|step| parse_duration(&step).map(millis));
         let steps = steps.collect::<Result<_, _>>();
-        let steps_ms = steps.map_err(|error| Problem::invalid(format!("backoff: {error}")))?;
+        let steps_ms = steps.map_err(|error| Problem::bad_value(format!("backoff: {error}")))?;
         change.backoff = Some(RetryBackoff { steps_ms, exponential: None });
     }
 

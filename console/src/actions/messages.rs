@@ -96,7 +96,7 @@ async fn check_send(api: &mut Api, topic: &Topic, message: &v2::Message) -> Resu
         return Err(Problem::new(StatusCode::FORBIDDEN, why));
     }
     let rules = Rules { max_body: usize::MAX, max_delay: Duration::from_secs(u32::MAX.into()) };
-    check(message, &rules, wall_now()).map_err(Problem::invalid)?;
+    check(message, &rules, wall_now()).map_err(Problem::bad_value)?;
 
     // A topic that is not listed may be created on use.
     api.scope.topic = Some(topic.clone());
@@ -110,7 +110,7 @@ async fn check_send(api: &mut Api, topic: &Topic, message: &v2::Message) -> Resu
     }
     let accepted: Vec<_> =
         config.accepts.iter().filter_map(|kind| (*kind).try_into().ok()).collect();
-    check_type(message, &accepted).map_err(Problem::invalid)
+    check_type(message, &accepted).map_err(Problem::bad_value)
 }
 
 pub(super) async fn resend(ctx: &RequestContext) -> Result<Plan, Problem> {

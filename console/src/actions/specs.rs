@@ -5,7 +5,7 @@ use proto::admin::{AlterSpecRequest, SpecDifference};
 use crate::{
     http::RequestContext,
     locale::{Text, tr},
-    plan::{Plan, Step},
+    plan::{Alteration, Plan, Step},
     problem::Problem,
 };
 
@@ -24,9 +24,13 @@ pub(super) async fn plan(
         .topic
         .as_ref()
         .is_some_and(|topic| !topic.hosts.is_empty() || !topic.accepts.is_empty());
-    let checked = match ctx.api.call(AlterSpecRequest { dry_run: true, ..request.clone() }).await {
+    let dry_run = AlterSpecRequest { dry_run: true, ..request.clone() };
+    let alteration = Alteration { request, known_hosts: ctx.params.before().list("brokers") };
+    alteration.check_hosts(&ctx.api).await?;
+
+    let checked = match ctx.api.call(dry_run).await {
         Err(problem) if !needs_all && !problem.unreached.is_empty() => {
-            return Ok(Plan::new(title, back, Step::Alter(request.into()))
+            return Ok(Plan::new(title, back, Step::Alter(alteration.into()))
                 .warning("The change could not be checked. The broker groups that respond will store it, and pass it on to the others later.")
                 .detail("Reason", problem.message));
         }
@@ -42,7 +46,7 @@ pub(super) async fn plan(
         tr("Nothing to change.").clone_into(&mut changes);
     }
 
-    let plan = Plan::new(title, back, Step::Alter(request.into())).detail("Settings", changes);
+    let plan = Plan::new(title, back, Step::Alter(alteration.into())).detail("Settings", changes);
     if checked.order_warning.is_empty() {
         return Ok(plan);
     }

@@ -34,7 +34,7 @@ async fn existing(ctx: &RequestContext) -> Result<Option<TopicInfo>, Problem> {
         return Ok(None);
     }
     let topic = ctx.params.text("name").to_owned();
-    Ok(ctx.api.call(DescribeTopicRequest { topic }).await?.topic)
+    ctx.api.find(DescribeTopicRequest { topic }, |response| response.topic).await
 }
 
 pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {

@@ -35,7 +35,7 @@ async fn plan(ctx: &RequestContext, title: &'static str, change: Change) -> Resu
 pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
     if ctx.params.has("edit") {
         let request = ListUsersRequest { name: ctx.params.required("name")? };
-        let account = ctx.api.call(request).await?.users.pop().and_then(|user| user.account);
+        let account = ctx.api.find(request, |mut listed| listed.users.pop()?.account).await?;
         let account = account.ok_or_else(|| Problem::invalid(tr("there is no such user")))?;
         ctx.params.check("super_user", account.super_user);
         ctx.params.check("disabled", account.disabled);
@@ -88,7 +88,7 @@ pub(super) async fn put_policy(ctx: &RequestContext) -> Result<Plan, Problem> {
         acl::normalized(&Policy { resource, actions, source_ips, deny: form.has("deny") })
     };
     let policies = form.list("resource").into_iter().map(policy).collect::<Result<Vec<_>, _>>();
-    let policies = policies.map_err(Problem::invalid)?;
+    let policies = policies.map_err(Problem::bad_value)?;
 
     let line = |policy: &Policy| format!("{}: {}", policy.resource, policy.actions.join(", "));
     let lines = Vec::from_iter(policies.iter().map(line)).join("\n");

@@ -112,7 +112,7 @@ impl Params {
         parse: fn(&str) -> Result<T, E>,
     ) -> Result<Option<T>, Problem> {
         let parsed = self.has(name).then(|| parse(self.text(name))).transpose();
-        parsed.map_err(|error| invalid(name, error))
+        parsed.map_err(|error| Problem::bad_value(invalid(name, error).message))
     }
 
     pub(crate) fn required<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Problem> {

@@ -411,7 +411,7 @@ async fn messages_and_dead_letters_of_all_groups_are_found() {
                 next = after;
             }
         }
-        assert_eq!(read, 60, "{name} reads all");
+        assert_eq!(read, 30, "{name} reads all but the copies for worker");
     }
     let request = admin::ResetOffsets {
         group: "worker".into(),

@@ -93,6 +93,16 @@ class Client {
   }
 
   /**
+   * Opens an edit form, and returns the fields that a browser would send with these changed.
+   * @param {string} action
+   * @param {string} name
+   */
+  async editForm(action, name) {
+    const was = plain((await this.page(`/actions/${action}?name=${name}&edit=1`)).match(/name="was" value="([^"]*)"/)[1]);
+    return changes => ({ ...Object.fromEntries(new URLSearchParams(was)), was, ...changes });
+  }
+
+  /**
    * Submits an action's form, and returns the token that confirms it.
    * @param {string} action
    * @param {Fields} fields

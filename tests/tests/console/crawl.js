@@ -172,11 +172,8 @@ function actionsToConfirm(requests) {
   const actions = requests.filter(request => request.method === 'POST' && request.path.startsWith('/actions/'));
   const committedId = actions.find(action => action.path === '/actions/resolve')?.fields.id;
 
-  const canSucceed = ({ path, fields }) => {
-    // A transaction ends once, so one is committed and the others are rolled back.
-    if (path === '/actions/resolve') return fields.outcome === (fields.id === committedId ? 'commit' : 'rollback');
-    return path !== '/actions/delete-user' || fields.name !== REQUIRED_VALUES.user;
-  };
+  // A transaction ends once, so one is committed and the others are rolled back.
+  const canSucceed = ({ path, fields }) => path !== '/actions/resolve' || fields.outcome === (fields.id === committedId ? 'commit' : 'rollback');
   return actions.filter(canSucceed).sort((first, second) => REMOVALS.indexOf(first.path) - REMOVALS.indexOf(second.path));
 }
 

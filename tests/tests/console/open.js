@@ -4,7 +4,7 @@
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
 
-const { Client, eventually, expect, plain, topicForm } = require('./client');
+const { Client, eventually, expect, topicForm } = require('./client');
 
 const client = new Client();
 
@@ -108,25 +108,15 @@ test('editing a topic or a group starts from its settings', async () => {
   assert.match(await client.page('/groups'), /No consumer groups yet/);
 });
 
-/**
- * Opens an edit form, and returns the fields that a browser would send with these changed.
- * @param {string} action
- * @param {string} name
- */
-async function editForm(action, name) {
-  const was = plain((await client.page(`/actions/${action}?name=${name}&edit=1`)).match(/name="was" value="([^"]*)"/)[1]);
-  return changes => ({ ...Object.fromEntries(new URLSearchParams(was)), was, ...changes });
-}
-
 test('a form that has grown old changes only the fields that were touched', async () => {
   await client.act('group', { name: 'stale', max_attempts: 3 });
-  const group = await editForm('group', 'stale');
+  const group = await client.editForm('group', 'stale');
   await client.act('group', group({ disabled: 'on' }));
   await client.act('group', group({ max_attempts: 5 }));
   await client.shows('/group?name=stale', /consumption is disabled/, /Maximum attempts 5/);
 
   await client.act('topic', topicForm('stale'));
-  const topic = await editForm('topic', 'stale');
+  const topic = await client.editForm('topic', 'stale');
   await client.act('topic', topic({ queues: 3 }));
   await client.act('topic', topic({ retention: '2h' }));
   assert.match(await client.page('/actions/topic?name=stale&edit=1'), /name="queues" value="3"[^]*value="2h"/);
@@ -146,6 +136,7 @@ test('a review refuses what the change would, and keeps the input', async () => 
 
   const chinese = await client.post('/actions/topic', topicForm('strict'), { 'accept-language': 'zh' });
   expect(chinese, 400, /名称已被占用/);
+  expect(await client.post('/actions/topic', topicForm('a b'), { 'accept-language': 'zh' }), 400, /无效的值/);
 });
 
 test('a delayed message is found by its key, and counted by a deletion', async () => {

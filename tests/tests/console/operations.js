@@ -5,15 +5,17 @@
 'use strict';
 
 const assert = require('node:assert/strict');
+const { execFileSync } = require('node:child_process');
 const { writeFileSync } = require('node:fs');
 const { test } = require('node:test');
 
 const { launchChromium } = require('./chromium');
-const { WAIT_MS } = require('./client');
+const { Client, WAIT_MS, eventually, expect, topicForm } = require('./client');
 
 /** @type {string[]} */
 const actions = JSON.parse(process.env.ACTIONS);
 const kills = JSON.parse(process.env.KILLS);
+const client = new Client();
 
 /** @param {import('playwright-core').Page} page */
 const textOf = async page => (await page.locator('main').innerText()).replace(/\s+/g, ' ');
@@ -41,9 +43,12 @@ async function confirm(page) {
     button.click();
     setTimeout(() => button.click(), 5);
   });
-  await page.waitForURL(/confirm/);
 
-  const text = await textOf(page);
+  // The second click aborts the first one's navigation, which waitForURL would report.
+  const text = await eventually(() => {
+    assert.match(page.url(), /confirm/);
+    return textOf(page);
+  });
   assert.doesNotMatch(text, /Request failed|has expired/);
   return text;
 }
@@ -63,3 +68,21 @@ test('the actions are reviewed and confirmed', async context => {
 
   writeFileSync('shown.json', JSON.stringify(plans.map((plan, index) => [plan, outcomes[index]])));
 });
+
+if (kills) {
+  test('an edit form opens while a broker group is down', async () => {
+    const name = 'skip-true-true';
+    assert.match(await client.page(`/actions/topic?name=${name}&edit=1`), /name="queues" value="1"/);
+    assert.match(await client.page(`/actions/group?name=${name}&edit=1`), /name="max_attempts" value="1"/);
+  });
+} else {
+  test('an old form does not create its topic again in one broker group', async () => {
+    await client.act('topic', topicForm('moved'));
+    const form = (await client.editForm('topic', 'moved'))({ queues: 2 });
+    const token = await client.preview('topic', form);
+    execFileSync(process.env.MQADMIN, 'deleteTopic -t moved -b broker-b --force --yes'.split(' '));
+
+    expect(await client.post('/confirm', { token }), 400, /moved was deleted from broker-b/);
+    expect(await client.post('/actions/topic', form), 400, /moved was deleted from broker-b/);
+  });
+}

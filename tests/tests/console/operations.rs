@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use raftmq_client::{ClientConfig, FilterExpression, Message, Producer, SimpleConsumer};
 use serde_json::{Value, json};
+use tests::binaries::program;
 use tests::cluster::CATCH_UP;
 use tests::mqadmin::{self, TIMEOUT};
 use tests::network::on_loopback_only;
@@ -235,6 +236,8 @@ async fn run_browser(cluster: &Cluster, cases: &[&Case], kills: Option<u32>) -> 
         format!("CONSOLE={}", console_url(|| cluster.nameservers[0].process().log()).await),
         format!("NODE_PATH={}", browser::installed().join("node_modules").display()),
         format!("ACTIONS={}", json!(actions)),
+        format!("MQADMIN={}", program("mqadmin").display()),
+        format!("NAMESRV_ADDR={}", cluster.nameservers[0].address),
         format!("KILLS={}", json!(kills)),
     ];
     run("operations.js", cluster.scratch.path(), &variables).await;

@@ -90,12 +90,6 @@ impl Redrive {
             let others = Vec::from_iter(others).join(", ");
             report = report.line(format!("these groups receive them too: {others}"));
         }
-        report = match operation::staying_note(&summary) {
-            Some(note) if count == 0 && summary.error().is_none() => {
-                report.note(None).failing(note)
-            }
-            note => report.note(note),
-        };
-        Ok(operation::report(&summary, report))
+        Ok(operation::report_resent(&summary, report))
     }
 }

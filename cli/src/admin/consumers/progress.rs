@@ -38,8 +38,8 @@ impl Progress {
 
     async fn of_one(&self, session: &Session, group: &ConsumerGroup) -> Result<Report> {
         let all = reachable_queues(session, group.as_str(), None).await?;
-        let stats = group_stats(session, group).await;
-        let parts = stats.as_deref().unwrap_or_default();
+        let (parts, stats_failure) = list_stats(session, group.to_string()).await;
+        let parts = &parts[..];
         let obstacles = Obstacles::of(group, parts, self.topic.as_ref().map(Topic::as_str));
 
         // A group whose settings were deleted may still have offsets, and one that is refused has neither.
@@ -103,7 +103,7 @@ impl Progress {
         }
         let rollouts = rollouts::list(parts, self.topic.as_ref());
         let expired = expired_unread(parts, self.topic.as_ref());
-        if stats.is_ok() {
+        if stats_failure.is_none() {
             json["expired_unread"] = expired
                 .iter()
                 .map(|(topic, messages)| json!({ "topic": topic, "messages": messages }))
@@ -128,9 +128,9 @@ impl Progress {
         }));
         lines.extend(rollouts.iter().flat_map(Rollout::lines));
         lines.extend(obstacles.lines());
-        if let Err(error) = stats {
+        if let Some(error) = stats_failure {
             lines.push(format!(
-                "warning: lost messages, rollouts and obstacles are unknown: {error}"
+                "warning: lost messages, rollouts and obstacles may be missing: {error}"
             ));
         }
         Ok(lines.into_iter().fold(report, Report::line))
@@ -182,8 +182,10 @@ impl Progress {
 
     /// The unread messages that each consumer group has lost; `None` if that is unknown.
     async fn expired_by_group(&self, session: &Session) -> Option<BTreeMap<String, u64>> {
+        let (parts, None) = list_stats(session, String::new()).await else { return None };
+
         let mut totals = BTreeMap::new();
-        for part in list_stats(session, String::new()).await.ok()? {
+        for part in parts {
             let lost = expired_unread(std::slice::from_ref(&part), self.topic.as_ref());
             *totals.entry(part.group.clone()).or_default() += lost.values().sum::<u64>();
         }
@@ -225,18 +227,17 @@ fn unordered_fifo_topics<'a>(parts: &'a [GroupStats], only: Option<&Topic>) -> B
 
 /// A consumer group whose members are refused has no other trace on the brokers.
 pub(in crate::admin) async fn has_obstacles(session: &Session, group: &ConsumerGroup) -> bool {
-    let parts = group_stats(session, group).await.unwrap_or_default();
+    let (parts, _) = list_stats(session, group.to_string()).await;
     !Obstacles::of(group, &parts, None).is_empty()
 }
 
 /// The consumer group on each broker group.
-async fn group_stats(session: &Session, group: &ConsumerGroup) -> Result<Vec<GroupStats>, Failure> {
-    list_stats(session, group.to_string()).await
-}
-
-/// An empty name stands for all consumer groups.
-async fn list_stats(session: &Session, group: String) -> Result<Vec<GroupStats>, Failure> {
+/// The part of the broker groups that respond. An empty name stands for all consumer groups.
+async fn list_stats(session: &Session, group: String) -> (Vec<GroupStats>, Option<Failure>) {
     let request = ListStatsRequest { group, with_groups: true, ..Default::default() };
 
-    Ok(session.call(request).await?.groups)
+    match session.partial(request).await {
+        Ok(stats) => (stats.groups, stats.error.map(Failure::from)),
+        Err(failure) => (Vec::new(), Some(failure)),
+    }
 }

@@ -60,7 +60,7 @@ impl ById {
         };
         let mut search = self.search(session, &topics).await;
         let mut waiting = Waiting::default();
-        if search.messages.is_empty() && search.failures.is_empty() && !self.read_options.applied {
+        if search.messages.is_empty() && !self.read_options.applied {
             waiting = Waiting::find(session, &topics, self.request("").by).await;
         }
         let mut timelines = self.timelines(session, topics, &search).await;

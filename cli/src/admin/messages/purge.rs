@@ -63,7 +63,11 @@ impl Discard {
 
         // The topic is created with the first dead letter.
         let nothing = Kind::PurgeMessages(PurgeMessages { topic: topic.to_string(), before_ms: 0 });
-        let probe = Box::pin(Summary::dry_run(session, nothing, UNASKED_TIME_LIMIT)).await;
+        let probe = if self.flags.dry_run {
+            Box::pin(Summary::dry_run(session, nothing, UNASKED_TIME_LIMIT)).await
+        } else {
+            Box::pin(Summary::plan(session, nothing, UNASKED_TIME_LIMIT)).await
+        };
         if probe.is_err_and(|error| error.cause() == Cause::TopicNotFound) {
             let json = json!({ "topic": topic.as_str(), "messages": 0, "unread": 0 });
             return Ok(Report::new(json).line(format!("{} has no dead letters", self.group)));

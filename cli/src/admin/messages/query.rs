@@ -185,7 +185,13 @@ pub(crate) struct ByKey {
 impl ByKey {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let request = self.range.request(&self.topic, By::Key(self.key));
-        let mut found = Found::of(search(session, request.clone()).await)?;
+        let mut found = match Found::of(search(session, request.clone()).await) {
+            // A broker group that is down does not hide the waiting messages of the others.
+            Err(Failure::NotDone(why)) => {
+                Found { response: QueryMessagesResponse::default(), problem: Some(why) }
+            }
+            found => found?,
+        };
         found.complete(session, &request, request.max.max(1) as usize).await;
         let Found { response, problem } = found;
         let advice = if response.messages.len() < request.max as usize {
@@ -193,13 +199,17 @@ impl ByKey {
         } else {
             RAISE_LIMIT
         };
-        let mut report = list(&response, false, advice);
-        if response.messages.is_empty() && problem.is_none() && !self.range.read_options.applied {
-            report = Waiting::find(session, &[request.topic], request.by).await.add_to(report);
+
+        let mut waiting = Waiting::default();
+        if response.messages.is_empty() && !self.range.read_options.applied {
+            waiting = Waiting::find(session, &[request.topic], request.by).await;
         }
 
+        let report = waiting.add_to(list(&response, false, advice));
         match problem {
-            Some(why) if response.messages.is_empty() => Err(Failure::NotDone(why).into()),
+            Some(why) if response.messages.is_empty() && waiting.is_empty() => {
+                Err(Failure::NotDone(why).into())
+            }
             Some(why) => Ok(report.line(format!("the topic was not fully searched: {why}"))),
             None => Ok(report),
         }

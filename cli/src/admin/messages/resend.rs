@@ -137,8 +137,7 @@ impl Resend {
             "count": summary.count(Resent, group.as_str()),
         });
         let report = Report::new(json).line(format!("{verb} {}", in_words(&summary)));
-        let note = operation::staying_note(&summary).filter(|_| !summary.is_plan());
-        Ok(operation::report(&summary, report.note(note)))
+        Ok(operation::report_resent(&summary, report))
     }
 
     fn request(&self) -> ResendMessage {

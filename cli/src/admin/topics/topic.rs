@@ -18,7 +18,7 @@ use super::{
     attributes,
     dedup::{self, DedupFlags},
     dry_run, holds, lite, local_time,
-    lookup::{describe, find, has_type, name, permission_name, topics},
+    lookup::{describe, describe_partly, find, has_type, name, permission_name, topics},
     queue_counts,
     retention::{self, Preview},
     unread,
@@ -429,7 +429,9 @@ impl Status {
     }
 
     async fn settings_and_queues(&self, session: &Session) -> Result<Report> {
-        let response = describe(session, &self.topic).await?;
+        let response = describe_partly(session, &self.topic).await?;
+        Failure::of(response.error.clone().filter(|_| response.queues.is_empty()))?;
+
         let mut queues = response.queues;
         queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
         let mut rows = Rows::new(["broker", "queue", "min offset", "max offset", "messages"]);
@@ -453,6 +455,11 @@ impl Status {
         let kept = retention_of(response.topic.as_ref());
         let line = retention::describe(self.topic.as_str(), kept.ms, kept.bytes);
         let topic = response.topic.as_ref().map(as_json);
+        if response.error.is_some() {
+            let report = Report::new(json!({ "topic": topic, "queues": json }));
+            return Ok(report.line(line).rows(rows).beside(response.error));
+        }
+
         let counts = queue_counts::list(session, self.topic.as_str()).await?;
         let mut json =
             json!({ "topic": topic, "queues": json, "brokers": queue_counts::as_json(&counts) });

@@ -145,6 +145,8 @@ async fn a_topic_is_forgotten_on_all_its_broker_groups_or_on_none() {
     assert_has(&shell.ok(&format!("{forget} --yes")).await, "does not read orders");
 
     let log = cluster.nameservers[0].process().log();
-    assert_eq!(log.lines().filter(|line| line.contains(AUDITED)).count(), 1, "{log}");
+    let audited = log.lines().filter(|line| line.contains(AUDITED));
+    let has_given_up = audited.map(|line| line.contains(r#"\"unread\":{\"broker-a\":5,"#));
+    assert_eq!(Vec::from_iter(has_given_up), [true, false], "{log}");
     cluster.finish().await;
 }

@@ -130,6 +130,7 @@ async fn a_message_that_the_filter_of_its_consumer_group_rejects_is_not_used_up(
     assert_has(&resend, &format!("3 {rejected}"));
     assert_has(&shell.ok("dlqRedrive -g shipping").await, &format!("8 {rejected}"));
     assert_eq!(bodies(&narrow, 4).await, "ann-00 ann-03 bob-01 cyd-02");
+    assert_has(&shell.exits(1, "dlqRedrive -g shipping --allGroups --yes").await, rejected);
 
     narrow.close().await;
     let wide = consumer(&cluster, "shipping", "orders").await;
@@ -147,9 +148,13 @@ async fn a_message_that_the_filter_of_its_consumer_group_rejects_is_not_used_up(
 async fn a_read_shows_the_broker_group_that_is_up() {
     let (cluster, _billing, _shipping) = failed_orders().await;
     let shell = Shell(&cluster);
+    shell.ok("updateTopic -t later -b broker-a -w 1 -a +message.type=DELAY").await;
+    shell.ok("sendMessage -t later -p soon -k ann --delayMs 3600000").await;
+    shell.ok("updateTopic -t later -b broker-b -w 1").await;
     cluster.groups[1].kill();
 
-    for read in ["consumerProgress -g billing", "printMsg -t orders"] {
+    assert_has(&shell.ok("queryMsgByKey -t later -k ann").await, "is delayed");
+    for read in ["consumerProgress -g billing", "printMsg -t orders", "topicStatus -t orders"] {
         let output = shell.exits(3, read).await;
         assert_has(&output, " broker-a ");
         assert_has(&output, "broker-b: ");

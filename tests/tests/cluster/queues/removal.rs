@@ -94,7 +94,7 @@ async fn a_broker_group_is_retired_once_its_retries_and_dead_letters_are_gone() 
     let names: Value = on_b.map(|topic| topic["name"].clone()).collect();
     assert_eq!(names, json!(["%DLQ%billing", "%RETRY%billing", TOPIC]));
     eventually("the retry counts as lag", DRAIN, async || {
-        let progress = admin(&cluster, "consumerProgress -g billing").await.to_string();
+        let progress = admin(&cluster, "consumerProgress -g billing").await["queues"].to_string();
         if progress.contains("%RETRY%billing") { Ok(()) } else { Err(progress) }
     })
     .await;

@@ -178,7 +178,14 @@ fn check_queues(state: &State) {
                 assert!(set_aside.iter().all(|offset| held.contains(offset)), "{name} {group}");
 
                 let passed = set_aside.partition_point(|offset| *offset < backlog.progress.next);
-                assert_eq!(backlog.lag(), backlog.progress.lag() + passed as u64);
+                let undelivered =
+                    (backlog.progress.next.max(held.start).0..held.end.0).map(QueueOffset);
+                let for_others =
+                    undelivered.filter(|offset| !state.is_for(group, name, queue, *offset)).count();
+                assert_eq!(
+                    backlog.lag() + for_others as u64,
+                    backlog.progress.lag() + passed as u64
+                );
             }
         }
         assert_eq!(state.copies_of(name).references, copies, "{name}");

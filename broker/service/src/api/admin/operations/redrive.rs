@@ -9,6 +9,7 @@ use proto::admin::{
     MessageCount, MessageCursor, OperationCursor, RedriveDeadLetters, ResendDeadLetters, Selection,
 };
 use proto::operation::add_count;
+use proto::remoting::retry_topic;
 use proto::{ConsumerGroup, Queue, QueueOffset, Topic};
 
 use super::Run;
@@ -143,14 +144,6 @@ impl Run<'_> {
             };
             add_count(&mut self.outcome.staying, item);
         }
-        if letters.is_empty() {
-            return Ok(0);
-        }
-
-        let view = self.broker.view();
-        if !to_all && view.consumer_group(group).is_none() {
-            return Err(Rejection::GroupNotFound.into());
-        }
 
         // A command for each topic, so that the counts are those of the state machine.
         letters.sort_by(|a, b| {
@@ -159,21 +152,28 @@ impl Run<'_> {
         let is_alike = |a: &PendingLetter, b: &PendingLetter| {
             a.destination == b.destination && a.first_topic == b.first_topic
         };
+        let view = self.broker.view();
         let mut total = 0;
         for alike in letters.chunk_by(is_alike) {
             let Some(target) = &alike[0].destination else { continue };
-            let queue = Queue { topic: dead_letter_topic(group), id: DEAD_LETTER_QUEUE };
-            let mut places = Vec::from_iter(alike.iter().map(|one| (queue.clone(), one.offset)));
-            if !to_all {
-                places = self.wanted(group, target, places).await;
+
+            // A classic consumer may send a message back to a broker group that has no record of
+            // its consumer group. Its retry topic is its own anyway.
+            let is_exclusive = !to_all && *target != retry_topic(group);
+            if is_exclusive && view.consumer_group(group).is_none() {
+                return Err(Rejection::GroupNotFound.into());
             }
 
-            let offsets = Vec::from_iter(places.into_iter().map(|(_, offset)| offset));
+            let queue = Queue { topic: dead_letter_topic(group), id: DEAD_LETTER_QUEUE };
+            let places = alike.iter().map(|one| (queue.clone(), one.offset)).collect();
+            let places = self.leave_unwanted(group, target, places).await;
+
+            let offsets = Vec::from_iter(places.iter().map(|(_, offset)| *offset));
             let count = if self.is_plan || offsets.is_empty() {
                 offsets.len() as u64
             } else {
                 let ops = &self.broker.dead_letters;
-                ops.return_letters(group, to_all, target, &offsets, self.deadline).await?
+                ops.return_letters(group, !is_exclusive, target, &offsets, self.deadline).await?
             };
             total += count;
 
@@ -182,7 +182,8 @@ impl Run<'_> {
             if to_all {
                 let readers = view.read(|state| state.groups_reading(target));
                 for other in readers.iter().filter(|reader| *reader != group) {
-                    self.outcome.add_effect(Kind::Resent, topic, other.as_str(), count);
+                    let wanted = self.wanted(other, target, places.clone()).await.len() as u64;
+                    self.outcome.add_effect(Kind::Resent, topic, other.as_str(), count.min(wanted));
                 }
             }
         }

@@ -98,7 +98,7 @@ impl Run<'_> {
             offset,
         };
         let resends: Vec<_> =
-            self.wanted(group, topic, places).await.into_iter().map(resend).collect();
+            self.leave_unwanted(group, topic, places).await.into_iter().map(resend).collect();
 
         // An offloaded message may be fetched before it is proposed, so it goes alone.
         let is_local = |ResendMessage { topic, queue, offset, .. }: &ResendMessage| {
@@ -121,10 +121,30 @@ impl Run<'_> {
         Ok(resends.len() as u64)
     }
 
-    /// Leaves out and counts the messages that every connected member of the consumer group would
-    /// skip in `target`.
-    pub(super) async fn wanted(
+    /// Returns the [`Self::wanted`] messages, and counts the others as staying.
+    pub(super) async fn leave_unwanted(
         &mut self,
+        group: &ConsumerGroup,
+        target: &Topic,
+        places: Vec<Place>,
+    ) -> Vec<Place> {
+        let all = places.len();
+        let wanted = self.wanted(group, target, places).await;
+
+        let unwanted = MessageCount {
+            kind: Kind::Unwanted.into(),
+            topic: target.to_string(),
+            group: group.to_string(),
+            count: (all - wanted.len()) as u64,
+        };
+        add_count(&mut self.outcome.staying, unwanted);
+        wanted
+    }
+
+    /// Leaves out the messages that every connected member of the consumer group would skip in
+    /// `target`.
+    pub(super) async fn wanted(
+        &self,
         group: &ConsumerGroup,
         target: &Topic,
         mut places: Vec<Place>,
@@ -136,22 +156,12 @@ impl Run<'_> {
             return places;
         }
 
-        let all = places.len();
         let ops = Arc::clone(&self.broker.dead_letters);
-        let wanted = run_blocking(move || {
+        run_blocking(move || {
             places.retain(|(queue, offset)| !ops.is_rejected(&filters, &key.topic, queue, *offset));
             places
         })
-        .await;
-
-        let unwanted = MessageCount {
-            kind: Kind::Unwanted.into(),
-            topic: target.to_string(),
-            group: group.to_string(),
-            count: (all - wanted.len()) as u64,
-        };
-        add_count(&mut self.outcome.staying, unwanted);
-        wanted
+        .await
     }
 }
 
