@@ -123,7 +123,7 @@ impl Summary {
 
     async fn call(&self, client: &impl Client, resume: Cursors) -> Result<Vec<Outcome>, Error> {
         let operation = Some(self.operation.clone().into());
-        let (error, outcomes) = if self.mode == Mode::Apply {
+        let (error, mut outcomes) = if self.mode == Mode::Apply {
             let response = client.send(ApplyOperationRequest { operation, resume }).await?;
             (response.error, response.outcomes)
         } else {
@@ -134,6 +134,14 @@ impl Summary {
             (response.error, response.outcomes)
         };
 
+        // After an attempt at another access point, the client knows a failure's fate better.
+        for failure in error.iter().flat_map(|error| &error.failures) {
+            if let Some(outcome) =
+                outcomes.iter_mut().find(|one| one.broker_name == failure.broker_name)
+            {
+                outcome.error = Some(Error::new(failure.fate(), failure.cause(), &failure.message));
+            }
+        }
         error.filter(|_| outcomes.is_empty()).map_or(Ok(outcomes), Err)
     }
 

@@ -30,7 +30,8 @@ const COMMANDS: usize = 10_000;
 /// Deleted topics and consumer groups are created again after this many commands.
 const SETUP_INTERVAL: usize = 250;
 const ENTRY_BYTES: u64 = 10_000;
-const SEGMENT: u64 = 16 * ENTRY_BYTES;
+/// The tenants fill so few segments that a visit to each of those does not pass for a scan of them.
+const SEGMENT: u64 = 32 * ENTRY_BYTES;
 
 /// These read the whole state: a digest, and the end of a restore.
 const WHOLE_STATE: [&str; 2] = ["Mark", "EndHistory"];

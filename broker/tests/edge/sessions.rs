@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_service::operations::delivery::tasks::auto_renew::renew_until;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use proto::{
     admin::{ListConnectionsRequest, ListConnectionsResponse},
     v2::{
@@ -11,6 +11,7 @@ use proto::{
         SubscriptionEntry, TelemetryCommand, settings::PubSub, telemetry_command::Command,
     },
 };
+use tokio::sync::oneshot;
 use tonic::Streaming;
 
 use crate::{
@@ -18,8 +19,11 @@ use crate::{
     harness::{Node, eventually, within},
 };
 
-/// Announces a consumer, which stays connected as long as the stream lives.
-async fn introduce(client: &Client, expression: &str) -> Streaming<TelemetryCommand> {
+/// Announces a consumer, which stays connected as long as the result lives.
+async fn introduce(
+    client: &Client,
+    expression: &str,
+) -> (Streaming<TelemetryCommand>, oneshot::Sender<()>) {
     let subscription = Subscription {
         group: Some(resource("g")),
         subscriptions: vec![SubscriptionEntry {
@@ -34,13 +38,13 @@ async fn introduce(client: &Client, expression: &str) -> Streaming<TelemetryComm
         ..Default::default()
     };
     let first = TelemetryCommand { status: None, command: Some(Command::Settings(settings)) };
-    // Open until dropped.
-    let outgoing = futures::StreamExt::chain(stream::iter([first]), stream::pending());
+    let (open, dropped) = oneshot::channel();
+    let outgoing = stream::iter([first]).chain(stream::pending()).take_until(dropped);
     let request = client.request(outgoing);
     let mut responses = client.rpc.clone().telemetry(request).await.unwrap().into_inner();
     let response = within("settings are answered", responses.message()).await.unwrap().unwrap();
     assert!(matches!(response.command, Some(Command::Settings(_))));
-    responses
+    (responses, open)
 }
 
 async fn connections(client: &Client) -> ListConnectionsResponse {

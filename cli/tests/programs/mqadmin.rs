@@ -88,6 +88,7 @@ fn a_call_that_the_server_lacks_is_an_error() {
     let cluster = Cluster::start();
     cluster.json("updateTopic -t orders");
 
+    cluster.fake.0.lock().unwrap().lacks_plans = true;
     let refused = cluster.mqadmin("deleteTopic -t orders --dryRun --yes");
     assert_eq!(refused.status.code(), Some(1));
     assert!(stderr(&refused).contains("does not serve this"), "{}", stderr(&refused));

@@ -150,6 +150,11 @@ impl<'a> Attempts<'a> {
         if self.is_in_doubt {
             error.fate = Fate::Unknown.into();
             error.message = format!("{}; {}", self.reasons.join("; "), error.message);
+
+            for failure in &mut error.failures {
+                failure.fate = Fate::Unknown.into();
+                failure.message = format!("{}; {}", self.reasons.join("; "), failure.message);
+            }
         } else if is_unknown && self.effect == Effect::Read {
             error.fate = Fate::NotDone.into();
         }

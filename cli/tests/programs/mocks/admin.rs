@@ -25,6 +25,8 @@ pub(crate) struct State {
     pub(crate) drained: Vec<bool>,
     pub(crate) resets: Vec<admin::ResetOffsets>,
     pub(crate) refuse: Option<admin::Error>,
+    /// It does not serve `PlanOperation`.
+    pub(crate) lacks_plans: bool,
     /// The leaders that `TransferLeader` was asked for.
     pub(crate) transfers: Vec<u64>,
     /// `Change` and `TransferLeader` are recorded, and then fail as if the connection broke.
@@ -226,6 +228,10 @@ impl proto::mock::PartialAdmin for FakeAdmin {
         &self,
         _: Request<admin::PlanOperationRequest>,
     ) -> RpcResult<admin::PlanOperationResponse> {
+        if self.0.lock().unwrap().lacks_plans {
+            return Err(tonic::Status::unimplemented(""));
+        }
+
         let error = self.0.lock().unwrap().refuse.clone();
         let outcomes = Vec::from_iter(error.is_none().then(outcome));
         Ok(Response::new(admin::PlanOperationResponse { error, outcomes }))
@@ -255,7 +261,8 @@ impl proto::mock::PartialAdmin for FakeAdmin {
             outcome.is_absent = changed.absent;
             outcome.error = changed.error;
         }
-        let error = outcome.error.clone();
+        let failed = outcome.error.iter().map(|error| (&*outcome.broker_name, error));
+        let error = admin::Error::of_brokers(failed, Vec::new());
         Ok(Response::new(admin::ApplyOperationResponse { error, outcomes: vec![outcome] }))
     }
 

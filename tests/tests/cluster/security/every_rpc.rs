@@ -251,7 +251,9 @@ async fn every_rpc_is_refused_without_the_right_credentials_and_served_with_them
 
     let changes = crate::audit::log::changes(&follower.process().log());
     for call in calls.iter().filter(|call| gateway_core::is_administrative_change(&call.path)) {
+        // An operation is logged under the name of its kind, which is a deletion in this call.
         let path = call.path.replace("ResetGroupOffset", "ResetOffsets");
+        let path = path.replace("ApplyOperation", "Change");
         let mut operations = changes.iter().filter_map(|it| it["operation"].as_str());
         assert!(operations.any(|it| path.ends_with(it)), "{path} is not audited");
     }
