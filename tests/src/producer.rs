@@ -36,6 +36,8 @@ pub struct Producer {
     at: Arc<AtomicU32>,
     bodies: Bodies,
     tag: Option<String>,
+    /// The deadline of each attempt.
+    deadline: Duration,
 }
 
 /// Makes the body of a message.
@@ -65,6 +67,7 @@ impl Producer {
             at: Arc::default(),
             bodies: Arc::new(|message| body::of(message, 64)),
             tag: None,
+            deadline: DEADLINE,
         }
     }
 
@@ -85,6 +88,14 @@ impl Producer {
     #[must_use]
     pub fn with_tag(mut self, tag: &str) -> Self {
         self.tag = Some(tag.to_owned());
+        self
+    }
+
+    /// Waits for each response until [`TIMEOUT`]. After an earlier deadline, the retry could be stored
+    /// in a second broker group.
+    #[must_use]
+    pub fn patient(mut self) -> Self {
+        self.deadline = TIMEOUT;
         self
     }
 
@@ -122,7 +133,7 @@ impl Producer {
     /// One attempt, entered into the ledger.
     pub async fn attempt(&self, number: Message, message: &v2::Message) -> Result<(), Failure> {
         let began = self.ledger.now();
-        let result = self.rpc().send(std::slice::from_ref(message), DEADLINE).await;
+        let result = self.rpc().send(std::slice::from_ref(message), self.deadline).await;
         let (fate, offset) = match &result {
             Ok(entries) => {
                 (Outcome::Done, entries.first().and_then(|e| u64::try_from(e.offset).ok()))

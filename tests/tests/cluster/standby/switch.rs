@@ -73,7 +73,7 @@ async fn a_planned_switch_and_the_way_back_lose_nothing() {
     let second = regions.at_second();
     let is_done = AtomicBool::new(false);
     let sending = async {
-        let producer = regions.producer(first);
+        let producer = regions.producer(first).patient();
         while !is_done.load(Ordering::Relaxed) {
             assert_eq!(producer.send(8, 2).await, 8);
         }

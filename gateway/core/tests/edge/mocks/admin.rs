@@ -171,7 +171,7 @@ impl proto::mock::PartialAdmin for FakeAdmin {
         if unsure && first {
             return Err(proto::hop::unknown("it may be in the log"));
         }
-        if again || gone {
+        if again || gone || (self.name == "broker-a" && !quota && !unsure) {
             let absent = gone || self.name == "broker-a";
             return Ok(Response::new(ChangeResponse { error: None, absent }));
         }
