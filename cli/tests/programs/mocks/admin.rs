@@ -229,7 +229,7 @@ impl proto::mock::PartialAdmin for FakeAdmin {
         _: Request<admin::PlanOperationRequest>,
     ) -> RpcResult<admin::PlanOperationResponse> {
         if self.0.lock().unwrap().lacks_plans {
-            return Err(tonic::Status::unimplemented(""));
+            return Err(Status::unimplemented(""));
         }
 
         let error = self.0.lock().unwrap().refuse.clone();
