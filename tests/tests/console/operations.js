@@ -1,4 +1,4 @@
-// Reviews and confirms the actions of operations.rs in Chromium, and writes the pages' texts to shown.json.
+// Reviews and confirms the actions of operations.rs in Chromium, and writes the pages' texts to $SHOWN.
 //
 // $ACTIONS lists them, each with its fields as a query. With $KILLS, that process dies after the review; the
 // plan is then reviewed again, and the first one is confirmed. Each confirmation is a double click.
@@ -66,7 +66,7 @@ test('the actions are reviewed and confirmed', async context => {
   const plans = await Promise.all((kills ? await reviewAll() : pages).map(textOf));
   const outcomes = await Promise.all(pages.map(confirm));
 
-  writeFileSync('shown.json', JSON.stringify(plans.map((plan, index) => [plan, outcomes[index]])));
+  writeFileSync(process.env.SHOWN, JSON.stringify(plans.map((plan, index) => [plan, outcomes[index]])));
 });
 
 if (kills) {

@@ -232,7 +232,9 @@ impl Case {
 /// `kills` is the process that dies between the review and the confirmation.
 async fn run_browser(cluster: &Cluster, cases: &[&Case], kills: Option<u32>) -> Vec<Shown> {
     let actions: Vec<_> = cases.iter().map(|case| case.fill(case.operation.action)).collect();
+    let file = cluster.scratch.path().join("shown.json");
     let variables = [
+        format!("SHOWN={}", file.display()),
         format!("CONSOLE={}", console_url(|| cluster.nameservers[0].process().log()).await),
         format!("NODE_PATH={}", browser::installed().join("node_modules").display()),
         format!("ACTIONS={}", json!(actions)),
@@ -242,7 +244,7 @@ async fn run_browser(cluster: &Cluster, cases: &[&Case], kills: Option<u32>) -> 
     ];
     run("operations.js", cluster.scratch.path(), &variables).await;
 
-    let shown = fs::read(cluster.scratch.path().join("shown.json")).unwrap();
+    let shown = fs::read(file).unwrap();
     let shown: Vec<[String; 2]> = serde_json::from_slice(&shown).unwrap();
     shown.into_iter().map(|[plan, outcome]| Shown { plan, outcome }).collect()
 }
