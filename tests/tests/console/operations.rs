@@ -77,7 +77,7 @@ const OPERATIONS: [Operation; 7] = [
         command: "deleteSubGroup -g NAME",
         action: "delete-group?name=NAME",
         counted: "messages of NAME that NAME has not consumed",
-        observed: |before, after| before.lag - after.lag,
+        observed: |before, after| before.behind_offsets - after.behind_offsets,
         expected: 3,
     },
     Operation {
@@ -94,7 +94,11 @@ const OPERATIONS: [Operation; 7] = [
 struct State {
     stored: u64,
     lag: u64,
+    /// The lag in the queues in which the consumer group has an offset above 0.
+    behind_offsets: u64,
 }
+
+const PREPARED: State = State { stored: 20, lag: 6, behind_offsets: 6 };
 
 /// One operation through one front end, on a topic of its own.
 struct Case {
@@ -165,7 +169,7 @@ impl Case {
         send(4).await;
         eventually("two of each broker group are dead letters", CATCH_UP, async || {
             let state = self.state(cluster).await;
-            if state == (State { stored: 20, lag: 6 }) { Ok(()) } else { Err(format!("{state:?}")) }
+            if state == PREPARED { Ok(()) } else { Err(format!("{state:?}")) }
         })
         .await;
         // The hold on offset 0 outlasts the consumer.
@@ -188,7 +192,14 @@ impl Case {
         let held = |queue: &Value| {
             queue["max_offset"].as_u64().unwrap() - queue["min_offset"].as_u64().unwrap()
         };
-        State { stored: queues.map(held).sum(), lag: progress["lag"].as_u64().unwrap_or(0) }
+        let begun = progress["queues"].as_array().into_iter().flatten();
+        let begun = begun.filter(|queue| queue["next_offset"] != 0);
+
+        State {
+            stored: queues.map(held).sum(),
+            lag: progress["lag"].as_u64().unwrap_or(0),
+            behind_offsets: begun.map(|queue| queue["lag"].as_u64().unwrap()).sum(),
+        }
     }
 
     async fn run_mqadmin(&self, cluster: &Cluster) -> Shown {
@@ -204,7 +215,7 @@ impl Case {
     async fn check(&self, cluster: &Cluster, Shown { plan, outcome }: &Shown) {
         let name = &self.name;
         let after = self.state(cluster).await;
-        let observed = (self.operation.observed)(State { stored: 20, lag: 6 }, after);
+        let observed = (self.operation.observed)(PREPARED, after);
 
         // A member may be connected to the broker group that is down.
         if self.has_one_down && self.operation.name == "forget" {
