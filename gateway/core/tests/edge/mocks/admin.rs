@@ -162,6 +162,7 @@ impl proto::mock::PartialAdmin for FakeAdmin {
     async fn change(&self, request: Request<ChangeRequest>) -> RpcResult<ChangeResponse> {
         let change = request.into_inner().change.expect("it is checked before");
         let quota = matches!(change, Change::PutQuota(_));
+        let deletes = matches!(change, Change::DeleteTopic(_) | Change::DeleteGroup(_));
         // A repeated deletion finds the topic gone in one group and still present in the other.
         let again = matches!(&change, Change::DeleteTopic(name) if name == "again");
         let gone = matches!(&change, Change::DeleteTopic(name) if name == "gone");
@@ -171,7 +172,7 @@ impl proto::mock::PartialAdmin for FakeAdmin {
         if unsure && first {
             return Err(proto::hop::unknown("it may be in the log"));
         }
-        if again || gone || (self.name == "broker-a" && !quota && !unsure) {
+        if again || gone || (self.name == "broker-a" && deletes && !unsure) {
             let absent = gone || self.name == "broker-a";
             return Ok(Response::new(ChangeResponse { error: None, absent }));
         }
