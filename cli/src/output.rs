@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use comfy_table::{LineStyle, Table, TableStyle};
 use proto::text::escaped;
+use serde::Serialize;
 use serde_json::Value;
 
 /// The result of one command.
@@ -51,7 +52,8 @@ impl Rows {
 
 impl Report {
     /// Creates a report with this JSON form.
-    pub(crate) fn new(json: Value) -> Self {
+    pub(crate) fn new(output: impl Serialize) -> Self {
+        let json = serde_json::to_value(output).expect("the keys of an output are strings");
         Self { json, ..Self::default() }
     }
 

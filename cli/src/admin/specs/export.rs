@@ -53,7 +53,7 @@ impl Export {
         let text = texts.collect::<Result<Vec<_>>>()?.join("\n\n");
         let json =
             sections.into_iter().map(|(name, entries)| (name.to_owned(), Value::from(entries)));
-        let report = Report::new(json.collect());
+        let report = Report::new(json.collect::<serde_json::Value>());
         let Some(path) = self.file else { return Ok(report.document(&text)) };
         fs::write(&path, text + "\n").with_context(|| format!("write {}", path.display()))?;
         Ok(report.line(format!("written to {}", path.display())))
