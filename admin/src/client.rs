@@ -133,7 +133,7 @@ calls! {
         admin::QueryTracesRequest, admin::ReadPendingRequest, admin::TierStatusRequest,
         users::ListUsersRequest;
     Long, |_| Effect::Read =>
-        admin::BrowseMessagesRequest, admin::ListTimersRequest, admin::PlanOperationRequest,
+        admin::ListTimersRequest, admin::PlanOperationRequest,
         admin::PreviewDeletionRequest, admin::PreviewRetentionRequest, admin::QueryMessagesRequest,
         admin::ScanMessagesRequest, admin::SearchTierRequest, admin::TrackMessageRequest,
         admin::TrackRetriesRequest, admin::VerifyTierRequest;

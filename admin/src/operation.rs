@@ -199,7 +199,12 @@ impl Summary {
 
     /// The time limit has ended it, or has ended a count.
     pub fn is_incomplete(&self) -> bool {
-        self.outcomes().any(|outcome| outcome.is_incomplete || outcome.next.is_some())
+        self.is_unfinished() || self.outcomes().any(|outcome| outcome.is_incomplete)
+    }
+
+    /// The time limit has ended it.
+    pub fn is_unfinished(&self) -> bool {
+        self.outcomes().any(|outcome| outcome.next.is_some())
     }
 
     /// The sums of [`Outcome::effects`]. The stored messages come first, as the others are among them.

@@ -33,11 +33,16 @@ pub struct PendingSearch {
 /// Searches by id or by key.
 pub async fn find_pending(client: &impl Client, topic: &str, by: &By) -> PendingSearch {
     let until = Instant::now() + SEARCH_TIME;
-    let mut search = Search { client, topic, by, until, result: PendingSearch::default() };
+    let search = || Search { client, topic, by, until, result: PendingSearch::default() };
 
-    let has_failed = search.half_messages().await.is_err() | search.timers().await.is_err();
-    search.result.is_incomplete |= has_failed;
-    search.result
+    let mut halves = search();
+    let mut timers = search();
+    let (of_halves, of_timers) = futures::join!(halves.half_messages(), timers.timers());
+
+    let mut result = halves.result;
+    result.matches.extend(timers.result.matches);
+    result.is_incomplete |= timers.result.is_incomplete || of_halves.and(of_timers).is_err();
+    result
 }
 
 struct Search<'a, C> {

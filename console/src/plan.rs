@@ -141,10 +141,14 @@ fn summary(summary: &Summary) -> Value {
         }
     });
 
+    let effects = summary.effects();
+    let is_redrive = matches!(summary.operation, Kind::RedriveDeadLetters(_));
     context! {
         is_loss => wording::is_loss(&summary.operation),
         is_incomplete => summary.is_incomplete(),
-        effects => words(summary.effects()),
+        is_unfinished => !summary.is_plan() && summary.is_unfinished(),
+        finds_nothing => is_redrive && effects.is_empty() && !summary.is_incomplete(),
+        effects => words(effects),
         staying => words(summary.staying()),
         queues => context! { rows => queues.collect::<Value>(), total => summary.queues().count() },
         failures => summary.error().map(|error| by_broker(&error)),
@@ -253,7 +257,7 @@ async fn call<R: Call>(api: &Api, request: R) -> Result<R::Response, Error> {
 
 fn applied(summary: Summary) -> Outcome {
     let error = summary.error();
-    let result = if error.is_some() || summary.is_incomplete() {
+    let result = if error.is_some() || summary.is_unfinished() {
         None
     } else if summary.is_absent() {
         Some(text("Nothing to change.", &[]))

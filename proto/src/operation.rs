@@ -1,7 +1,8 @@
-//! What every layer needs to know of an admin operation, and of its outcomes.
+//! Admin calls: their requests, the counts of their outcomes, and their errors.
 
 use crate::admin::{
-    ApplyOperationRequest, BrokerFailure, Error, MessageCount, Operation, Outcome,
+    AlterSpecRequest, ApplyOperationRequest, BrokerFailure, BrowseMessagesRequest, Error,
+    GroupSpec, MessageCount, Operation, Outcome, ScanMessagesRequest, TopicSpec,
     error::{Cause, Fate},
     message_count,
     operation::Kind,
@@ -16,6 +17,25 @@ impl From<Kind> for Operation {
 impl From<Kind> for ApplyOperationRequest {
     fn from(kind: Kind) -> Self {
         Self { operation: Some(kind.into()), ..Self::default() }
+    }
+}
+
+impl From<TopicSpec> for AlterSpecRequest {
+    fn from(change: TopicSpec) -> Self {
+        Self { topic: Some(change), ..Self::default() }
+    }
+}
+
+impl From<GroupSpec> for AlterSpecRequest {
+    fn from(change: GroupSpec) -> Self {
+        Self { group: Some(change), ..Self::default() }
+    }
+}
+
+/// The scan returns the latest messages first.
+impl From<BrowseMessagesRequest> for ScanMessagesRequest {
+    fn from(query: BrowseMessagesRequest) -> Self {
+        Self { query: Some(query), ..Self::default() }
     }
 }
 

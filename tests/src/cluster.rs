@@ -415,9 +415,19 @@ impl Cluster {
     /// When it is refused.
     pub async fn consumer_group(&self, config: admin::GroupConfig) {
         let (leader, _) = self.leader().await;
-        let put = admin::PutGroupRequest { config: Some(config) };
-        let response = leader.rpc().admin().put_group(put).await.expect("a response").into_inner();
-        assert_eq!(response.error, None);
+        let backoff = admin::RetryBackoff {
+            steps_ms: config.backoff_ms,
+            exponential: config.exponential_backoff,
+        };
+        let change = admin::GroupSpec {
+            group: config.group,
+            fifo: Some(config.fifo),
+            max_attempts: Some(config.max_attempts),
+            backoff: Some(backoff),
+            ..Default::default()
+        };
+
+        assert_eq!(crate::operation::alter(&leader.rpc(), change).await, None);
     }
 
     /// The current leader of the first group, and its status.

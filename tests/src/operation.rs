@@ -1,9 +1,26 @@
 //! Applies admin operations over gRPC.
 
+use proto::admin::{AlterSpecRequest, Error, TopicSpec, message_count, operation::Kind};
 use proto::admin::{ApplyOperationRequest, ApplyOperationResponse, QueueReset, RedriveDeadLetters};
-use proto::admin::{message_count, operation::Kind};
 
 use crate::rpc::Rpc;
+
+/// Changes a topic or a consumer group, and returns the error of the response.
+pub async fn alter(rpc: &Rpc, change: impl Into<AlterSpecRequest>) -> Option<Error> {
+    rpc.admin().alter_spec(change.into()).await.expect("a response").into_inner().error
+}
+
+/// The change of an existing topic's retention.
+#[must_use]
+pub fn retention(topic: &str, ms: u64, bytes: u64) -> AlterSpecRequest {
+    let change = TopicSpec {
+        topic: topic.to_owned(),
+        retention_ms: Some(ms),
+        retention_bytes: Some(bytes),
+        ..Default::default()
+    };
+    AlterSpecRequest { update_only: true, ..change.into() }
+}
 
 /// One call of an operation, which must get a response.
 pub async fn try_apply(rpc: &Rpc, operation: Kind) -> ApplyOperationResponse {

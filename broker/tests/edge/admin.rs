@@ -2,8 +2,8 @@
 
 use proto::{
     admin::{
-        ClusterStatusRequest, DescribeTopicRequest, GroupProgressRequest, ListGroupsRequest,
-        ListTopicsRequest, PutGroupRequest, PutTopicRequest, TopicConfig, error::Fate,
+        ClusterStatusRequest, DescribeTopicRequest, GroupProgressRequest, GroupSpec,
+        ListGroupsRequest, ListTopicsRequest, PutTopicRequest, TopicConfig, error::Fate,
     },
     v2::{MessageType, Permission},
 };
@@ -91,15 +91,8 @@ async fn progress_shows_what_is_held_and_what_is_left() {
 
     let groups = client.admin().list_groups(ListGroupsRequest {}).await.unwrap().into_inner();
     assert_eq!(groups.groups[0].group, "g");
-    let put = PutGroupRequest {
-        config: Some(proto::admin::GroupConfig {
-            group: "h".into(),
-            max_attempts: 3,
-            backoff_ms: vec![1000],
-            ..Default::default()
-        }),
-    };
-    assert_eq!(client.admin().put_group(put).await.unwrap().into_inner().error, None);
+    let change = GroupSpec { group: "h".into(), max_attempts: Some(3), ..Default::default() };
+    crate::admin_changes::alter(&client, change).await;
     let groups = client.admin().list_groups(ListGroupsRequest {}).await.unwrap().into_inner();
     assert!(groups.groups.iter().any(|group| group.group == "h" && group.max_attempts == 3));
     node.stop().await;

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use proto::{
     admin::{
-        ChangeRequest, GetConfigRequest, LimitedKind, ListGroupsRequest, ListQuotasRequest,
-        ListTopicsRequest, LiveSetting, PutTopicRequest, Quota, Retention, SwitchGroup,
-        TopicConfig, change_request::Change, error::Fate,
+        AlterSpecRequest, ChangeRequest, GetConfigRequest, GroupSpec, LimitedKind,
+        ListGroupsRequest, ListQuotasRequest, ListTopicsRequest, LiveSetting, PutTopicRequest,
+        Quota, TopicConfig, TopicSpec, change_request::Change, error::Fate,
     },
     v2::{Message, MessageType, Permission, Resource},
 };
@@ -42,6 +42,22 @@ pub(crate) async fn change(client: &Client, change: Change) -> Option<Fate> {
     let request = ChangeRequest { change: Some(change) };
     let response = client.admin().change(request).await.unwrap().into_inner();
     response.error.map(|error| error.fate())
+}
+
+pub(crate) async fn alter(client: &Client, change: impl Into<AlterSpecRequest>) {
+    let response = client.admin().alter_spec(change.into()).await.unwrap().into_inner();
+    assert_eq!(response.error, None);
+}
+
+/// Sets the retention of the topic `t`.
+pub(crate) async fn keep(client: &Client, ms: u64, bytes: u64) {
+    let change = TopicSpec {
+        topic: "t".into(),
+        retention_ms: Some(ms),
+        retention_bytes: Some(bytes),
+        ..Default::default()
+    };
+    alter(client, change).await;
 }
 
 fn in_queue(topic: &str, id: &str, queue: i32) -> Message {
@@ -142,13 +158,13 @@ async fn a_group_is_switched_off_and_on_and_deleted() {
     let held = client.receive(one()).await.messages;
 
     let switch =
-        |enabled| Change::SwitchGroup(SwitchGroup { group: "g".into(), enabled, version: 0 });
-    assert_eq!(change(&client, switch(false)).await, None);
+        |enabled| GroupSpec { group: "g".into(), enabled: Some(enabled), ..Default::default() };
+    alter(&client, switch(false)).await;
     assert_eq!(client.receive(one()).await.status.code, FORBIDDEN);
     let groups = client.admin().list_groups(ListGroupsRequest {}).await.unwrap().into_inner();
     assert!(groups.groups[0].disabled);
     assert_eq!(client.ack("g", "t", &held).await.status.unwrap().code, OK);
-    assert_eq!(change(&client, switch(true)).await, None);
+    alter(&client, switch(true)).await;
     assert_eq!(client.receive(one()).await.bodies(), ["2"]);
 
     assert_eq!(change(&client, Change::DeleteGroup("g".into())).await, None);
@@ -238,16 +254,14 @@ async fn what_is_kept_no_longer_is_not_delivered() {
     let client = node.client("c").await;
     put(&client, "t", 1, Permission::ReadWrite).await;
     client.sent(&[message("t", "old", "old")]).await;
-    let retention = Retention { topic: "t".into(), ms: 1, bytes: 0, version: 0 };
-    assert_eq!(change(&client, Change::PutRetention(retention)).await, None);
+    keep(&client, 1, 0).await;
     let topic = "t".parse().unwrap();
     eventually("the message has expired", || async {
         let ends = node.server().broker().view().queue_ends(&topic);
         (ends[0].1.0 == 1).then_some(())
     })
     .await;
-    let retention = Retention { topic: "t".into(), ms: 3_600_000, bytes: 0, version: 0 };
-    assert_eq!(change(&client, Change::PutRetention(retention)).await, None);
+    keep(&client, 3_600_000, 0).await;
     let listed = client.admin().list_topics(ListTopicsRequest {}).await.unwrap().into_inner();
     assert_eq!(listed.topics[0].retention_ms, 3_600_000);
     client.sent(&[message("t", "new", "new")]).await;

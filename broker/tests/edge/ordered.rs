@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use proto::{
     admin::{
-        ApplyOperationRequest, ExponentialBackoff, GroupConfig, PutGroupRequest,
-        RedriveDeadLetters, operation::Kind,
+        ApplyOperationRequest, ExponentialBackoff, GroupSpec, RedriveDeadLetters, RetryBackoff,
+        operation::Kind,
     },
     v2::{
         ForwardMessageToDeadLetterQueueRequest, Message, ReceiveMessageRequest,
@@ -28,15 +28,14 @@ fn ordered(id: &str, group: Option<&str>) -> Message {
 
 pub(crate) async fn put_group(client: &Client, fifo: bool, max_attempts: u32) {
     let backoff = ExponentialBackoff { initial_ms: 5_000, max_ms: 60_000, multiplier: 2 };
-    let config = GroupConfig {
+    let change = GroupSpec {
         group: "g".into(),
-        fifo,
-        max_attempts,
-        exponential_backoff: Some(backoff),
+        fifo: Some(fifo),
+        max_attempts: Some(max_attempts),
+        backoff: Some(RetryBackoff { exponential: Some(backoff), ..Default::default() }),
         ..Default::default()
     };
-    let put = PutGroupRequest { config: Some(config) };
-    assert_eq!(client.admin().put_group(put).await.unwrap().into_inner().error, None);
+    crate::admin_changes::alter(client, change).await;
 }
 
 fn bodies(messages: &[Message]) -> Vec<&str> {

@@ -5,12 +5,12 @@ use std::time::Duration;
 use futures::StreamExt;
 use prost::Message as _;
 use proto::{
-    admin::{ChangeRequest, Retention, change_request::Change},
     clock::to_wire,
     v2::{self, MessageQueue, PullMessageRequest, pull_message_response::Content},
 };
 
 use crate::{
+    admin_changes::keep,
     client::{Client, OK, message, poll, resource},
     harness::{Node, eventually},
 };
@@ -20,13 +20,6 @@ const TOO_MANY_REQUESTS: i32 = 42900;
 
 async fn one_queue() -> Node {
     Node::with(|config| config.auto_create_queues = 1).await.without_retention_grace().await
-}
-
-async fn keep(client: &Client, ms: u64, bytes: u64) {
-    let change = Change::PutRetention(Retention { topic: "t".into(), ms, bytes, version: 0 });
-    let request = ChangeRequest { change: Some(change) };
-    let response = client.admin().change(request).await.unwrap().into_inner();
-    assert_eq!(response.error, None);
 }
 
 async fn send(client: &Client, body: &str) {

@@ -355,3 +355,25 @@ pub(super) fn tiered_storage(groups: &[Group]) -> Option<Check> {
     }
     Some(check)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_thresholds_are_those_of_the_alerts() {
+        let alerts = include_str!("../../../docs/operations/alerts.yml");
+
+        for (alert, comparison) in [
+            (
+                "CertificateExpiresSoon",
+                format!("< {} * 86400\n", CERTIFICATE_WARNING_MS / 86_400_000),
+            ),
+            ("ReplicaBehind", format!("> {REPLICA_BEHIND_BYTES}\n")),
+            ("TierUploadLag", format!("> {UPLOAD_LAG_SECONDS}\n")),
+        ] {
+            let rule = alerts.split("- alert: ").find(|rule| rule.lines().next() == Some(alert));
+            assert!(rule.unwrap().contains(&comparison), "{alert}");
+        }
+    }
+}

@@ -11,7 +11,7 @@ use proto::{
     admin::{
         BrowseMessagesRequest, Connection, GroupConfig, GroupProgressRequest, GroupSpec,
         GroupStats, InFlight, LimitedKind, ListConnectionsRequest, ListGroupsRequest,
-        ListInFlightRequest, ListSpecsRequest, QueueProgress, TrafficSample,
+        ListInFlightRequest, ListSpecsRequest, QueueProgress, ScanMessagesRequest, TrafficSample,
     },
     clock::wall_now,
     users::Permission,
@@ -185,7 +185,7 @@ async fn latest_dead_letters(api: &Api, group: &str) -> Option<Value> {
         max: LATEST_DEAD_LETTERS,
         ..Default::default()
     };
-    let letters = api.read(request).await.messages;
+    let letters = api.read(ScanMessagesRequest::from(request)).await.messages;
     Some(context! {
         rows => letters
             .iter()

@@ -9,7 +9,7 @@ use proto::{
     ConsumerGroup, Timestamp, Topic,
     admin::{
         BrowseMessagesRequest, BrowsedMessage, MessageCursor, QueryMessagesRequest, QueuePlace,
-        StoredMessage, query_messages_request::By,
+        ScanMessagesRequest, StoredMessage, query_messages_request::By,
     },
 };
 
@@ -32,7 +32,7 @@ pub(super) async fn at(
         by: Some(By::Place(QueuePlace { queue_id, offset })),
         ..Default::default()
     };
-    Ok(api.call(request).await?.messages.pop())
+    Ok(api.call(ScanMessagesRequest::from(request)).await?.messages.pop())
 }
 
 /// Like [`at`], with the details of a dead letter or a copy.

@@ -130,17 +130,20 @@ async fn look_up(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
         ..Default::default()
     };
     let mut found = ctx.api.read(request).await;
-    let mut pending = PendingSearch::default();
-    if found.messages.is_empty() && ctx.api.may(&Permission::topic(topic, Actions::GET)) {
-        pending = Box::pin(find_pending(&ctx.api, topic, &by)).await;
-    }
 
-    // A message that is not stored has no page, but may have a trace.
-    let timeline = if found.messages.is_empty() {
-        Some(Timeline::read(&ctx.api, topic, &wanted.message_id, &wanted.key).await.into_value(ctx))
-    } else {
-        None
-    };
+    // A message that is not stored has no page, but may be pending, or have a trace. Each search
+    // waits for a broker group that is down, so they run side by side.
+    let mut pending = PendingSearch::default();
+    let mut timeline = None;
+    if found.messages.is_empty() {
+        let search_pending = async {
+            if ctx.api.may(&Permission::topic(topic, Actions::GET)) {
+                pending = Box::pin(find_pending(&ctx.api, topic, &by)).await;
+            }
+        };
+        let traced = Timeline::read(&ctx.api, topic, &wanted.message_id, &wanted.key);
+        timeline = Some(join!(search_pending, traced).1.into_value(ctx));
+    }
 
     found.messages.retain(|stored| {
         let Some(message) = &stored.message else { return false };

@@ -94,13 +94,12 @@ pub(super) async fn write(rpc: &Rpc, register: &str, value: u64) -> Result<Respo
             timed(admin.change(request)).await?.error
         }
         Setting::Attempts => {
-            let config = admin::GroupConfig {
+            let change = admin::GroupSpec {
                 group: register.to_owned(),
-                max_attempts: positive,
+                max_attempts: Some(positive),
                 ..Default::default()
             };
-            let request = admin::PutGroupRequest { config: Some(config) };
-            timed(admin.put_group(request)).await?.error
+            timed(admin.alter_spec(admin::AlterSpecRequest::from(change))).await?.error
         }
         Setting::Queues => timed(admin.put_topic(topic(register, positive))).await?.error,
     };

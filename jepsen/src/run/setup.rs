@@ -71,30 +71,21 @@ pub(super) async fn groups(cluster: &Cluster, groups: &[Group]) -> Result<()> {
     let points = cluster.points("setup");
     let client = || points[0].1.signed_admin();
     for group in groups {
-        let config = admin::GroupConfig {
+        let mut change = admin::GroupSpec {
             group: group.name.clone(),
-            fifo: group.fifo,
-            max_attempts: group.max_attempts.unwrap_or(1_000),
+            fifo: Some(group.fifo),
+            max_attempts: Some(group.max_attempts.unwrap_or(1_000)),
             ..Default::default()
         };
-        let request = admin::PutGroupRequest { config: Some(config) };
+        if group.name.starts_with(lite::LITE) {
+            change.attributes.insert("lite.bind.topic".to_owned(), format!("{}-0", lite::LITE));
+        }
+
+        let request = admin::AlterSpecRequest::from(change);
         retry(&format!("group {}", group.name), async || {
-            into_result(client().put_group(request.clone()).await?.into_inner().error)
+            into_result(client().alter_spec(request.clone()).await?.into_inner().error)
         })
         .await?;
-        if group.name.starts_with(lite::LITE) {
-            let attributes = Some(admin::Attributes {
-                kind: admin::LimitedKind::Group.into(),
-                name: group.name.clone(),
-                values: [("lite.bind.topic".to_owned(), format!("{}-0", lite::LITE))].into(),
-                version: 0,
-            });
-            let request = admin::PutAttributesRequest { attributes };
-            retry(&format!("the attributes of group {}", group.name), async || {
-                into_result(client().put_attributes(request.clone()).await?.into_inner().error)
-            })
-            .await?;
-        }
     }
     Ok(())
 }

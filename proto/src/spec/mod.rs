@@ -1,8 +1,8 @@
 //! The specifications of topics and consumer groups. No I/O.
 //!
 //! Users see one specification for each topic (`TopicSpec`) and consumer group (`GroupSpec`). A
-//! broker group stores it in parts, each with a version, because some RPCs write one part
-//! at a time:
+//! broker group stores it in parts, each with a version, so that changes of different parts
+//! do not undo each other:
 //!
 //! | of a | parts |
 //! |---|---|

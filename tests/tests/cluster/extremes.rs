@@ -58,9 +58,21 @@ async fn put(rpc: &Rpc, topic: &str, queues: u32, others: &[u32], version: u64) 
     let placement = others.chain([own]).collect();
     let put =
         admin::PutTopicRequest { config: Some(config), placement, version, ..Default::default() };
-    let mut request = tonic::Request::new(put);
+    let route = admin::UpdateTopicRequest {
+        topic: topic.to_owned(),
+        read_queues: Some(queues.max(1)),
+        write_queues: Some(queues),
+        permission: Some(v2::Permission::ReadWrite.into()),
+        route: Some(put),
+        ..Default::default()
+    };
+    let parts =
+        admin::SpecParts { topic: topic.to_owned(), route: Some(route), ..Default::default() };
+
+    let alter = admin::AlterSpecRequest { parts: Some(parts), ..Default::default() };
+    let mut request = tonic::Request::new(alter);
     request.metadata_mut().insert(proto::hop::HOP, "broker-a".parse().expect("ASCII"));
-    let response = rpc.admin().put_topic(request).await.expect("a response").into_inner();
+    let response = rpc.admin().alter_spec(request).await.expect("a response").into_inner();
     response.error.map(|error| error.message)
 }
 

@@ -48,14 +48,13 @@ async fn put_topic(cluster: &Cluster, brokers: &[&str], queues: u32) -> Option<a
 }
 
 async fn put_group(cluster: &Cluster, max_attempts: u32) -> Option<admin::Error> {
-    let config = admin::GroupConfig {
+    let change = admin::GroupSpec {
         group: "audit".into(),
-        fifo: true,
-        max_attempts,
+        fifo: Some(true),
+        max_attempts: Some(max_attempts),
         ..Default::default()
     };
-    let request = admin::PutGroupRequest { config: Some(config) };
-    let response = admin(cluster).put_group(request).await;
+    let response = admin(cluster).alter_spec(admin::AlterSpecRequest::from(change)).await;
     response.expect("a response").into_inner().error
 }
 

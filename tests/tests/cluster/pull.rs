@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use proto::admin::operation::Kind;
 use proto::admin::{
-    self, GroupProgressRequest, PutGroupRequest, QueryMessagesRequest, QueueChoice, QueuePlace,
-    ResetOffsets, TrackMessageRequest, message_track, query_messages_request::By,
-    reset_offsets::To,
+    self, GroupProgressRequest, QueryMessagesRequest, QueueChoice, QueuePlace, ResetOffsets,
+    TrackMessageRequest, message_track, query_messages_request::By, reset_offsets::To,
 };
 use proto::clock::wall_now;
 use proto::v2;
@@ -477,8 +476,7 @@ async fn messages_are_found_and_tracked() {
     assert_eq!(found(&rpc, By::Place(at), 0, 0).await[0].log_offset, stored.log_offset);
 
     let group = admin::GroupConfig { group: "audit".into(), ..Default::default() };
-    let put = rpc.admin().put_group(PutGroupRequest { config: Some(group) }).await;
-    assert_eq!(put.expect("a response").into_inner().error, None);
+    cluster.consumer_group(group).await;
     let mut consumer = cluster.consumer("audit", "orders");
     let held = Mutex::new(Vec::new());
     eventually("everything is received", DRAIN, async || {

@@ -55,13 +55,10 @@ async fn send_until_stored(cluster: &Cluster, message: &v2::Message) -> v2::Send
 }
 
 async fn set_retention(cluster: &Cluster, topic: &str, ms: u64) {
-    use admin::change_request::Change;
-    let change =
-        Change::PutRetention(admin::Retention { topic: topic.into(), ms, bytes: 0, version: 0 });
-    let request = admin::ChangeRequest { change: Some(change) };
+    let request = tests::operation::retention(topic, ms, 0);
     eventually("the retention is set", ELECTION, async || {
         let rpc = Rpc::new(cluster.nameservers[0].address);
-        let response = rpc.admin().change(request.clone()).await.map_err(|e| e.to_string())?;
+        let response = rpc.admin().alter_spec(request.clone()).await.map_err(|e| e.to_string())?;
         response.into_inner().error.map_or(Ok(()), |error| Err(format!("{error:?}")))
     })
     .await;

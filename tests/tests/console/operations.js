@@ -76,6 +76,13 @@ if (kills) {
     assert.match(await client.page(`/actions/group?name=${name}&edit=1`), /name="max_attempts" value="1"/);
   });
 } else {
+  test('a redrive that finds nothing cannot be confirmed', async () => {
+    const review = await client.post('/actions/redrive', { group: 'redrive-true-false' });
+
+    expect(review, 200, /Nothing to change/);
+    assert.doesNotMatch(review.text, />Confirm</);
+  });
+
   test('an old form does not create its topic again in one broker group', async () => {
     await client.act('topic', topicForm('moved'));
     const form = (await client.editForm('topic', 'moved'))({ queues: 2 });

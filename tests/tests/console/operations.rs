@@ -212,6 +212,11 @@ impl Case {
         Shown { plan, outcome }
     }
 
+    fn count_in(&self, text: &str) -> Option<u64> {
+        let (before_words, _) = text.split_once(&self.fill(self.operation.counted))?;
+        before_words.split_whitespace().next_back()?.parse().ok()
+    }
+
     async fn check(&self, cluster: &Cluster, Shown { plan, outcome }: &Shown) {
         let name = &self.name;
         let after = self.state(cluster).await;
@@ -224,10 +229,10 @@ impl Case {
             return;
         }
 
-        let before_words = plan.split(&self.fill(self.operation.counted)).next().unwrap();
-        let planned =
-            before_words.split_whitespace().next_back().and_then(|word| word.parse().ok());
-        assert_eq!(planned, Some(observed), "{name}: {plan}");
+        assert_eq!(self.count_in(plan), Some(observed), "{name}: {plan}");
+        if self.is_in_browser {
+            assert_eq!(self.count_in(outcome), Some(observed), "{name}: {outcome}");
+        }
         assert_eq!(
             observed,
             self.operation.expected * if self.has_one_down { 1 } else { 2 },

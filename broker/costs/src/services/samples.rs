@@ -145,8 +145,8 @@ fn message_reads(name: &str) -> Vec<Call> {
         },
         QueryTracesRequest { topic: name, key: name },
         SearchTierRequest { query: by_key },
-        BrowseMessagesRequest { topic: name },
-        BrowseMessagesRequest { topic: name, key: name },
+        ScanMessagesRequest { query: browse.clone() },
+        ScanMessagesRequest { query: message!(BrowseMessagesRequest { topic: name, key: name }) },
         ScanMessagesRequest { query: browse, oldest_first: true },
         ListLiteTopicsRequest { topic: name, group: name },
         ListTimersRequest { topic: name },
@@ -234,8 +234,6 @@ fn setting_changes(name: &str) -> Vec<Call> {
     let quota =
         message!(Quota { kind: LimitedKind::Topic, name: name, messages_per_second: 1000_u64 });
     let group_quota = admin::Quota { kind: LimitedKind::Group.into(), ..quota.clone() };
-    let retention = message!(Retention { topic: name, ms: 9 * DAY_MS });
-    let switch = message!(SwitchGroup { group: name, enabled: true });
     let setting = message!(LiveSetting { key: "log.retention_time", value: "4days".to_owned() });
 
     calls![
@@ -243,10 +241,11 @@ fn setting_changes(name: &str) -> Vec<Call> {
         UpdateTopicRequest { topic: name, read_queues: 3_u32, write_queues: 3_u32 },
         AlterSpecRequest { topic: message!(TopicSpec { topic: name, retention_ms: 8 * DAY_MS }) },
         AlterSpecRequest { group: message!(GroupSpec { group: name, max_attempts: 5_u32 }) },
-        PutGroupRequest { config: message!(GroupConfig { group: new_name, max_attempts: 3_u32 }) },
-        PutGroupOptionsRequest { options: message!(GroupOptions { group: name }) },
-        PutAttributesRequest {
-            attributes: message!(Attributes { kind: LimitedKind::Group, name: name })
+        AlterSpecRequest { group: message!(GroupSpec { group: new_name, max_attempts: 3_u32 }) },
+        AlterSpecRequest { group: message!(GroupSpec { group: name, enabled: true }) },
+        AlterSpecRequest { group: message!(GroupSpec { group: name, notify_disabled: true }) },
+        PutGroupOptionsRequest {
+            options: message!(GroupOptions { group: new_name, deleted: true })
         },
         AddSubscriptionsRequest {
             broker_name: BROKER,
@@ -254,8 +253,6 @@ fn setting_changes(name: &str) -> Vec<Call> {
         },
         ChangeRequest { change: Change::PutQuota(quota) },
         ChangeRequest { change: Change::PutQuota(group_quota) },
-        ChangeRequest { change: Change::PutRetention(retention) },
-        ChangeRequest { change: Change::SwitchGroup(switch) },
         ChangeRequest { change: Change::PutLiveSetting(setting) },
     ]
 }

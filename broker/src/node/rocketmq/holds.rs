@@ -105,16 +105,8 @@ async fn release(broker: &Broker, topic: &Topic, hold: Hold) -> Result<()> {
     let TopicConfig { queues, permission, accepts, placement, version } = config;
     // With the next version, this is refused if a renewal comes first.
     let version = version.saturating_add(1);
-    let spec = TopicSpec {
-        topic: topic.clone(),
-        queues,
-        permission,
-        accepts,
-        create_only: false,
-        version,
-        placement,
-    };
-    broker.catalog.put_queues(spec, Some(counts), options, Instant::now() + QUORUM_TIMEOUT).await?;
+    let spec = TopicSpec { topic: topic.clone(), queues, permission, accepts, version, placement };
+    broker.catalog.put_queues(spec, counts, options, Instant::now() + QUORUM_TIMEOUT).await?;
     warn!(%topic, "no moveTopic renewed its hold; reads are released, and a lagging consumer may get messages out of order");
     Ok(())
 }

@@ -135,10 +135,6 @@ pub(super) fn traces(timeline: &mut admin::QueryTracesResponse, access: &Access)
     }
 }
 
-pub(super) fn browsed(list: &mut admin::BrowseMessagesResponse, access: &Access) {
-    hide_names(list.messages.iter_mut().map(|message| &mut message.only_for_group), access);
-}
-
 pub(super) fn scanned(list: &mut admin::ScanMessagesResponse, access: &Access) {
     hide_names(list.messages.iter_mut().map(|message| &mut message.only_for_group), access);
 }

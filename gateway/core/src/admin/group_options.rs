@@ -7,7 +7,7 @@ use proto::admin::{
     PutGroupOptionsResponse,
 };
 
-use super::{AdminFanout, calls, settings::next_version};
+use super::{AdminFanout, calls, fanout::rejected, settings::next_version};
 use crate::{Caller, forward::operation::group_options::ListGroupOptions};
 
 impl AdminFanout {
@@ -30,17 +30,16 @@ impl AdminFanout {
         Ok(merged)
     }
 
-    /// Replaces the options, or with `deleted` deletes the consumer group and keeps its offsets.
-    pub(super) async fn set_group_options(
+    /// Deletes a consumer group, and keeps its offsets.
+    pub(super) async fn delete_group_settings(
         &self,
         caller: &Caller,
         mut request: PutGroupOptionsRequest,
     ) -> Result<PutGroupOptionsResponse, Error> {
-        let options = request.options.get_or_insert_default();
-        if !options.deleted {
-            self.replace_group_options(caller, options.clone()).await?;
-            return Ok(PutGroupOptionsResponse::default());
-        }
+        let Some(options) = request.options.as_mut().filter(|options| options.deleted) else {
+            return Err(rejected("PutGroupOptions only deletes; use AlterSpec".to_owned()));
+        };
+
         let list = ListGroupOptionsRequest { group: options.group.clone() };
         let known = self.group_options(caller, list).await?.options;
         options.version = next_version(known.first().map_or(0, |known| known.version));

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use proto::admin::{
-    BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, Error, ListStatsRequest,
-    ListStatsResponse, MessageCursor, PreviewDeletionRequest, PreviewDeletionResponse,
-    PreviewRetentionRequest, PreviewRetentionResponse, ScanMessagesRequest, ScanMessagesResponse,
-    TrafficSample,
+    BrowsedMessage, Error, ListStatsRequest, ListStatsResponse, MessageCursor,
+    PreviewDeletionRequest, PreviewDeletionResponse, PreviewRetentionRequest,
+    PreviewRetentionResponse, ScanMessagesRequest, ScanMessagesResponse, TrafficSample,
 };
 
 use super::{AdminFanout, calls, fanout::chosen, merge::Responses};
@@ -82,22 +81,6 @@ impl AdminFanout {
             error: parts.error(),
             counts: parts.succeeded.into_iter().flat_map(|part| part.counts).collect(),
         })
-    }
-
-    pub(super) async fn browse(
-        &self,
-        caller: &Caller,
-        request: BrowseMessagesRequest,
-    ) -> Result<BrowseMessagesResponse, Error> {
-        let max = if request.max == 0 { PAGE_MESSAGES } else { request.max as usize };
-        let owners = self.owners(caller, &request.topic, &request.broker_name).await?;
-        let pages = self.call_each::<calls::BrowseMessages>(caller, owners, request).await;
-        let pages = Responses::of(pages, |page| page.error.take());
-
-        let mut merged = BrowseMessagesResponse { error: pages.error(), ..Default::default() };
-        let pages = pages.succeeded.into_iter().map(|page| (page.messages, page.next));
-        (merged.messages, merged.next) = merge_pages(pages, max.min(PAGE_MESSAGES), false);
-        Ok(merged)
     }
 
     /// Without a `max`, a page has up to [`PAGE_MESSAGES`] of each broker group.

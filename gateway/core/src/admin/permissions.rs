@@ -28,7 +28,7 @@ pub(super) fn named(kind: LimitedKind, name: &str, actions: Actions) -> Permissi
     }
 }
 
-/// Those of the RPCs that change the same parts one by one.
+/// Create is not enough for a setting that can delete messages or stop deliveries.
 pub(super) fn alter_spec(request: &admin::AlterSpecRequest) -> Vec<Permission> {
     let topic = request.topic.iter().map(|spec| {
         let has_retention = spec.retention_ms.is_some() || spec.retention_bytes.is_some();
@@ -59,25 +59,6 @@ fn bound_topic(attributes: &AttributeMap) -> Option<Permission> {
     topic.map(|topic| Permission::topic(topic, REFER))
 }
 
-pub(super) fn put_attributes(attributes: Option<&admin::Attributes>) -> Vec<Permission> {
-    let Some(attributes) = attributes else { return vec![Permission::cluster(UPDATE)] };
-
-    let mut permissions = vec![named(attributes.kind(), &attributes.name, PUT)];
-    permissions.extend(bound_topic(&attributes.values));
-    permissions
-}
-
-pub(super) fn put_group_options(options: Option<&admin::GroupOptions>) -> Vec<Permission> {
-    let Some(options) = options else { return vec![Permission::cluster(UPDATE)] };
-
-    let change = if options.expire_unread { UPDATE } else { PUT };
-    let actions = if options.deleted { DELETE } else { change };
-    let topics = options.pop_topics.iter().chain(&options.pull_topics);
-    let mut permissions = vec![Permission::group(&options.group, actions)];
-    permissions.extend(topics.map(|topic| Permission::topic(topic, REFER)));
-    permissions
-}
-
 /// Reads a consumer group's position in one topic, or with an empty name in all that it consumes.
 /// The response for a named topic shows its offsets, even if the consumer group has never read it.
 pub(super) fn position(group: &str, topic: &str) -> Vec<Permission> {
@@ -92,9 +73,7 @@ pub(super) fn change(change: Option<&Change>) -> Permission {
     match change {
         Some(Change::DeleteTopic(topic)) => Permission::topic(topic, DELETE),
         Some(Change::RetireTopic(retire)) => Permission::topic(&retire.topic, DELETE),
-        Some(Change::PutRetention(retention)) => Permission::topic(&retention.topic, UPDATE),
         Some(Change::DeleteGroup(group)) => Permission::group(group, DELETE),
-        Some(Change::SwitchGroup(switch)) => Permission::group(&switch.group, UPDATE),
         // A tenant must not lift its own quota.
         Some(Change::PutQuota(_) | Change::PutLiveSetting(_)) | None => Permission::cluster(UPDATE),
     }

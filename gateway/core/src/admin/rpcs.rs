@@ -49,16 +49,6 @@ declare! {
         },
         route: custom(AdminFanout::specs),
     }
-    PutAttributes {
-        permissions: |r| permissions::put_attributes(r.attributes.as_ref()),
-        audit: |r| {
-            let attributes = r.attributes.clone().unwrap_or_default();
-            let subject = Subject::Attributes(attributes.kind());
-            let kind = changes::kind(attributes.kind());
-            Change::new("PutAttributes", subject, kind, &attributes.name)
-        },
-        route: custom(AdminFanout::set_attributes),
-    }
     ListAttributes {
         permissions: |r| [permissions::named(r.kind(), &r.name, GET.or(PUT))],
         lists_all: |r| r.kind() == admin::LimitedKind::Unspecified,
@@ -150,16 +140,6 @@ declare! {
 
 // Consumer groups.
 declare! {
-    PutGroup {
-        permissions: |r| {
-            [Permission::group(r.config.as_ref().map_or("", |config| &config.group), PUT)]
-        },
-        audit: |r| {
-            let name = r.config.as_ref().map_or("", |config| &config.group);
-            Change::group("PutGroup", Subject::Group, name)
-        },
-        route: custom(AdminFanout::set_group_config),
-    }
     ListGroups {
         permissions: |_| [],
         filter: filters::groups,
@@ -167,12 +147,14 @@ declare! {
         route: custom(AdminFanout::list_groups),
     }
     PutGroupOptions {
-        permissions: |r| permissions::put_group_options(r.options.as_ref()),
+        permissions: |r| {
+            [Permission::group(r.options.as_ref().map_or("", |options| &options.group), DELETE)]
+        },
         audit: |r| {
             let name = r.options.as_ref().map_or("", |options| &options.group);
             Change::group("PutGroupOptions", Subject::GroupOptions, name)
         },
-        route: custom(AdminFanout::set_group_options),
+        route: custom(AdminFanout::delete_group_settings),
     }
     ListGroupOptions {
         permissions: |r| (!r.group.is_empty()).then(|| Permission::group(&r.group, GET.or(PUT))),
@@ -242,11 +224,6 @@ declare! {
         },
         route: custom(AdminFanout::query_leaders),
         route_at_broker: own_group::query_messages,
-    }
-    BrowseMessages {
-        permissions: |r| [Permission::topic(&r.topic, GET)],
-        filter: filters::browsed,
-        route: custom(AdminFanout::browse),
     }
     ScanMessages {
         permissions: |r| {

@@ -25,15 +25,15 @@ impl AdminFanout {
         caller: &Caller,
         request: ChangeRequest,
     ) -> Result<ChangeResponse, Error> {
-        let change = request.change.ok_or_else(|| rejected("the change is missing".to_owned()))?;
+        let change = request
+            .change
+            .ok_or_else(|| rejected("the change is missing or unknown".to_owned()))?;
         match change {
             Change::DeleteTopic(_) | Change::DeleteGroup(_) => {
                 return self.delete(caller, change).await;
             }
             Change::RetireTopic(retire) => self.retire(caller, retire).await?,
             Change::PutLiveSetting(setting) => self.put_live_setting(caller, setting).await?,
-            Change::SwitchGroup(switch) => self.switch_group(caller, switch).await?,
-            Change::PutRetention(retention) => self.set_retention(caller, retention).await?,
             Change::PutQuota(quota) => self.put_quota(caller, quota).await?,
         }
         Ok(ChangeResponse::default())

@@ -8,9 +8,9 @@ use proto::{
     TransactionId,
     admin::{
         ApplyOperationRequest, ChangeRequest, ClusterStatusRequest, DeadLetterPlace,
-        DescribeTopicRequest, Error, GroupConfig, GroupProgressRequest, ListConnectionsRequest,
-        ListGroupsRequest, ListInFlightRequest, ListQuotasRequest, ListTimersRequest,
-        ListTopicsRequest, ListTransactionsRequest, LiveSetting, PurgeMessages, PutGroupRequest,
+        DescribeTopicRequest, Error, GroupConfig, GroupProgressRequest, GroupSpec,
+        ListConnectionsRequest, ListGroupsRequest, ListInFlightRequest, ListQuotasRequest,
+        ListTimersRequest, ListTopicsRequest, ListTransactionsRequest, LiveSetting, PurgeMessages,
         PutTopicRequest, QueryMessagesRequest, Quota, RedriveDeadLetters, ResendDeadLetters,
         ResetOffsets, ResolveTransactionRequest, RetireTopic, SwitchGroup, TierStatusRequest,
         TopicConfig, TrackMessageRequest, admin_server::Admin, change_request::Change, error::Fate,
@@ -298,20 +298,15 @@ async fn a_setting_has_one_version_everywhere() {
     b.recorded().groups =
         vec![GroupConfig { group: "audit".into(), version: known, ..Default::default() }];
     let admin = fanout(directory);
-    let config = GroupConfig { group: "audit".into(), fifo: true, ..Default::default() };
-    let put = PutGroupRequest { config: Some(config) };
-    let response = admin.put_group(Request::new(put)).await.expect("a response").into_inner();
+    let change = GroupSpec { group: "audit".into(), fifo: Some(true), ..Default::default() };
+    let response = admin.alter_spec(Request::new(change.into())).await.unwrap().into_inner();
     assert_eq!(response.error, None);
     let versions = [&a, &b].map(|fake| fake.recorded().group_puts[0].version);
     assert_eq!(versions, [known + 1; 2], "above the highest one known");
 
-    let switch = SwitchGroup { group: "audit".into(), enabled: false, version: 0 };
-    let request = ChangeRequest { change: Some(Change::SwitchGroup(switch)) };
-    admin.change(Request::new(request)).await.expect("a response");
-    let version = |fake: &FakeAdmin| match &fake.recorded().changes[0] {
-        Change::SwitchGroup(switch) => switch.version,
-        other => panic!("{other:?}"),
-    };
+    let switch = GroupSpec { group: "audit".into(), enabled: Some(false), ..Default::default() };
+    admin.alter_spec(Request::new(switch.into())).await.expect("a response");
+    let version = |fake: &FakeAdmin| fake.recorded().switches[0].version;
     assert!(version(&a) > 0 && version(&a) == version(&b));
 }
 
@@ -333,8 +328,8 @@ async fn a_group_that_is_new_to_a_topic_gets_the_settings_of_the_others_first() 
     assert_eq!(response.get_ref().error, None);
     assert_eq!(b.recorded().group_puts, [ordered]);
     let switch = SwitchGroup { group: "audit".into(), enabled: false, version: 7 };
-    assert_eq!(b.recorded().changes, [Change::SwitchGroup(switch)]);
-    assert!(a.recorded().group_puts.is_empty() && a.recorded().changes.is_empty());
+    assert_eq!(b.recorded().switches, [switch]);
+    assert!(a.recorded().group_puts.is_empty() && a.recorded().switches.is_empty());
     assert_eq!(
         (a.recorded().puts.len(), b.recorded().puts.len()),
         (1, 1),

@@ -64,14 +64,10 @@ async fn put_all(call: &mut Call, groups: Vec<SubscriptionGroupConfig>) -> Outco
     for group in groups {
         let defaults = StoredGroup::new(group.group()).spec();
         let before = known.get(group.group()).copied().unwrap_or(&defaults);
-        changes.push(alter(group.parse(before)?));
+        changes.push(group.parse(before)?.into());
     }
     alter_all(call, changes).await?;
     Ok(success())
-}
-
-fn alter(change: GroupSpec) -> AlterSpecRequest {
-    AlterSpecRequest { group: Some(change), ..Default::default() }
 }
 
 #[derive(Deserialize)]
@@ -97,7 +93,7 @@ pub(crate) async fn set_request_mode(call: &mut Call) -> Outcome {
 
     let mut change = GroupSpec { group: group.to_string(), ..GroupSpec::default() };
     change.request_modes.insert(topic.to_string(), mode.to_owned());
-    let change = alter(change);
+    let change = AlterSpecRequest::from(change);
 
     // Only a user who may make the change learns whether the topic exists.
     call.authorize("SetMessageRequestMode", change.permissions())?;

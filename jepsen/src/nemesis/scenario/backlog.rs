@@ -5,8 +5,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use proto::admin::{self, change_request::Change};
-use proto::v2;
+use proto::{admin, v2};
 
 use super::scene::{Scene, TIMEOUT};
 use crate::client::body;
@@ -89,17 +88,19 @@ async fn create_topic(rpc: Rpc, topic: &str) -> Result<()> {
     let request = admin::PutTopicRequest { config: Some(config), ..Default::default() };
     check(rpc.signed_admin().put_topic(request).await?.into_inner().error)?;
 
-    let retention =
-        admin::Retention { topic: topic.to_owned(), ms: RETENTION_MS, ..Default::default() };
-    let request = admin::ChangeRequest { change: Some(Change::PutRetention(retention)) };
-    check(rpc.signed_admin().change(request).await?.into_inner().error)
+    let retention_ms = Some(RETENTION_MS);
+    let change = admin::TopicSpec { topic: topic.to_owned(), retention_ms, ..Default::default() };
+    alter(&rpc, change.into()).await
+}
+
+async fn alter(rpc: &Rpc, request: admin::AlterSpecRequest) -> Result<()> {
+    check(rpc.signed_admin().alter_spec(request).await?.into_inner().error)
 }
 
 async fn store_position(rpc: Rpc) -> Result<v2::MessageQueue> {
-    let config =
-        admin::GroupConfig { group: GROUP.to_owned(), max_attempts: 1, ..Default::default() };
-    let request = admin::PutGroupRequest { config: Some(config) };
-    check(rpc.signed_admin().put_group(request).await?.into_inner().error)?;
+    let change =
+        admin::GroupSpec { group: GROUP.to_owned(), max_attempts: Some(1), ..Default::default() };
+    alter(&rpc, change.into()).await?;
 
     let queue = rpc.query_route(BACKLOG).await?.pop().context("the backlog has no queue")?;
     rpc.update_offset(GROUP, &queue, 0).await?;

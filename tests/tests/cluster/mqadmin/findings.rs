@@ -1,4 +1,4 @@
-//! What `mqadmin` says of consumers that work, and of messages that are skipped or still wait.
+//! The findings of `consumerProgress`, and the results of searches.
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 

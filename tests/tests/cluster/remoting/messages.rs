@@ -14,6 +14,7 @@ use proto::v2::{self, MessageType};
 use proto::{RecallHandle, Timestamp};
 use tests::classic::Connection;
 use tests::cluster::{CATCH_UP, ELECTION};
+use tests::operation::{alter, retention};
 use tests::rpc::{DEADLINE, resource};
 use tests::wall_clock::WallClock;
 use tests::{Cluster, eventually};
@@ -243,9 +244,7 @@ async fn the_largest_body_is_replicated_relocated_and_read_by_both_protocols() {
     for _ in 0..10 {
         client.ok(send(TOPIC, &body)).await;
     }
-    let retention = admin::Retention { topic: TOPIC.into(), ms: 1, bytes: 0, version: 0 };
-    let change = admin::ChangeRequest { change: Some(Change::PutRetention(retention)) };
-    rpc.admin().change(change).await.expect("a response");
+    assert_eq!(alter(&rpc, retention(TOPIC, 1, 0)).await, None);
     eventually("the message is relocated", CATCH_UP, async || {
         let metric = cluster.leader().await.0.metric("raftmq_log_start_offset").await;
         let start = metric.map_err(|error| error.to_string())?;

@@ -6,6 +6,7 @@ use proto::remoting::Frame;
 use tests::classic::Connection;
 use tests::cluster::{CATCH_UP, ELECTION};
 use tests::operation;
+use tests::operation::{alter, retention};
 use tests::{Cluster, eventually};
 
 use super::messages::{Record, records};
@@ -118,9 +119,7 @@ async fn retries_outlive_their_message_and_its_segment() {
     for _ in 0..5 {
         consumer.ok(send(TOPIC, &filler)).await;
     }
-    let retention = admin::Retention { topic: TOPIC.into(), ms: 1, bytes: 0, version: 0 };
-    let change = admin::ChangeRequest { change: Some(Change::PutRetention(retention)) };
-    cluster.nameservers[0].rpc().admin().change(change).await.expect("a response");
+    assert_eq!(alter(&cluster.nameservers[0].rpc(), retention(TOPIC, 1, 0)).await, None);
     eventually("the first segment is deleted", CATCH_UP, async || {
         let start = metric(&cluster, "raftmq_log_start_offset").await;
         if start > f64::from(BODY_BYTES) { Ok(()) } else { Err(start.to_string()) }

@@ -177,13 +177,15 @@ async fn queries_and_browsing_find_every_message() {
     for (tags, key, step) in [("", "", 1), ("t0", "", 3), ("", "k0", 5)] {
         let mut before = None;
         collects(&Vec::from_iter((0..120).step_by(step)), async || {
-            let page = call!(site.browse_messages(BrowseMessagesRequest {
+            let query = proto::admin::BrowseMessagesRequest {
                 topic: TOPIC.into(),
                 tags: tags.into(),
                 key: key.into(),
                 before: before.take(),
                 max: 17,
-            }));
+                ..Default::default()
+            };
+            let page = call!(site.scan_messages(ScanMessagesRequest { query: Some(query) }));
             let page = page.unwrap();
             before = page.next;
             page.messages.iter().map(|it| number_of(it.stored.as_ref().unwrap())).collect()

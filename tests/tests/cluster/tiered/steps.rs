@@ -130,8 +130,11 @@ impl Site {
     }
 
     pub(super) async fn set_retention(&self, topic: &str, ms: u64, bytes: u64) {
-        let retention = admin::Retention { topic: topic.into(), ms, bytes, version: 0 };
-        self.change(Change::PutRetention(retention)).await;
+        let change = tests::operation::retention(topic, ms, bytes).topic;
+        eventually("the retention is set", CATCH_UP, async || {
+            call!(self.alter_spec(AlterSpecRequest { topic: change.clone(), update_only: true }))
+        })
+        .await;
     }
 
     pub(super) async fn send(&self, numbers: Range<u64>) {

@@ -1,11 +1,11 @@
-//! The admin `Change` RPC: deletions, switches, quotas, retention and live settings.
+//! The admin `Change` RPC: deletions, quotas and live settings.
 
 use std::time::Instant;
 
 use proto::admin::change_request::Change;
 use proto::admin::{self, ChangeRequest, LimitedKind};
 
-use crate::machine::{PutLiveSetting, Quota, QuotaTarget, Rejection, Retention};
+use crate::machine::{PutLiveSetting, Quota, QuotaTarget, Rejection};
 use crate::operations::Broker;
 use crate::replica::Error;
 
@@ -31,23 +31,12 @@ async fn perform(broker: &Broker, request: ChangeRequest, deadline: Instant) -> 
     match request.change.ok_or(missing)? {
         Change::DeleteTopic(topic) => broker.drop_topic(topic.parse()?, deadline).await,
         Change::DeleteGroup(group) => broker.catalog.delete_group(group.parse()?, deadline).await,
-        Change::SwitchGroup(switch) => {
-            let admin::SwitchGroup { group, enabled, version } = switch;
-            broker.catalog.switch_group(group.parse()?, enabled, version, deadline).await
-        }
         Change::PutQuota(wire) => {
             let quota = Quota {
                 messages_per_second: wire.messages_per_second,
                 bytes_per_second: wire.bytes_per_second,
             };
             broker.quotas.put_quota(quota_target(&wire)?, quota, wire.version, deadline).await
-        }
-        Change::PutRetention(wire) => {
-            let retention = Retention { ms: wire.ms, bytes: wire.bytes };
-            broker
-                .catalog
-                .put_retention(wire.topic.parse()?, retention, wire.version, deadline)
-                .await
         }
         Change::RetireTopic(retire) => {
             return broker.remove_drained_topic(retire.topic.parse()?, deadline).await;

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 19] = [
+    const GUARDED: [&str; 18] = [
         "/raftmq.admin.v1.Admin/ApplyOperation",
         "/raftmq.admin.v1.Admin/SkipTierObject",
         "/raftmq.admin.v1.Admin/AdoptTierObjects",
@@ -94,7 +94,6 @@ mod tests {
         "/raftmq.admin.v1.Admin/PutAttributes",
         "/raftmq.admin.v1.Admin/AlterSpec",
         "/raftmq.admin.v1.Admin/PutTopic",
-        "/raftmq.admin.v1.Admin/PutGroup",
         "/raftmq.admin.v1.Admin/Change",
         "/raftmq.admin.v1.Admin/TransferLeader",
         "/raftmq.admin.v1.Admin/ResolveTransaction",
@@ -108,7 +107,7 @@ mod tests {
     ];
 
     /// Calls of these services that need no token: they only read, or do what any client can.
-    const OPEN: [&str; 47] = [
+    const OPEN: [&str; 46] = [
         "PlanOperation",
         "QueryTraces",
         "ListSubscriptions",
@@ -126,7 +125,6 @@ mod tests {
         "PreviewRetention",
         "PreviewDeletion",
         "ListStats",
-        "BrowseMessages",
         "TrackRetries",
         "GetTraffic",
         "DescribeClients",

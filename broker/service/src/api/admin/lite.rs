@@ -6,35 +6,13 @@ use proto::admin::{
 };
 use proto::limits::LITE_TOPICS_LISTED;
 use proto::lite::AllGroupAttributes;
-use proto::lite::{GroupAttributes, LiteTopic, TopicAttributes};
+use proto::lite::LiteTopic;
 use proto::{ClientId, ConsumerGroup, Topic};
 
 use super::local::deadline;
 use crate::machine::{AttributeRecord, Attributes, LiteTopicStats};
 use crate::operations::Broker;
 use crate::replica::{Error, LiteError};
-
-pub(super) async fn put_attributes(broker: &Broker, wire: admin::Attributes) -> Result<(), Error> {
-    let name = &wire.name;
-    let values = &wire.values;
-    let attributes = match wire.kind() {
-        LimitedKind::Topic => Attributes::Topic(
-            name.parse()?,
-            TopicAttributes::parse(values).map_err(LiteError::from)?,
-        ),
-        LimitedKind::Group => Attributes::Group(
-            name.parse()?,
-            GroupAttributes::parse(values).map_err(LiteError::from)?,
-        ),
-        LimitedKind::Client | LimitedKind::Unspecified => {
-            return Err(Error::BadSetting {
-                field: "kind",
-                why: "must be a topic or a consumer group",
-            });
-        }
-    };
-    broker.lite.put_attributes(attributes, wire.version, deadline()).await
-}
 
 pub(super) async fn list_attributes(
     broker: &Broker,

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use proto::admin::{
-    BrowseMessagesRequest, BrowseMessagesResponse, BrowsedMessage, ImportMessagesRequest,
-    ImportMessagesResponse, PendingMessage, ReadPendingRequest, ReadPendingResponse,
-    ScanMessagesRequest, ScanMessagesResponse,
+    BrowsedMessage, ImportMessagesRequest, ImportMessagesResponse, PendingMessage,
+    ReadPendingRequest, ReadPendingResponse, ScanMessagesRequest, ScanMessagesResponse,
 };
 use proto::{Filter, Queue, QueueId, Timestamp, Topic, TransactionId};
 
@@ -20,15 +19,6 @@ use crate::replica::error::store;
 
 /// Stands in `BrowsedMessage.only_for_group` for a consumer group whose name the state has lost.
 const DELETED_GROUP: &str = "(deleted)";
-
-pub(super) async fn browse(
-    broker: &Broker,
-    request: BrowseMessagesRequest,
-) -> Result<BrowseMessagesResponse, Error> {
-    let newest_first = ScanMessagesRequest { query: Some(request), ..Default::default() };
-    let page = scan(broker, newest_first).await?;
-    Ok(BrowseMessagesResponse { messages: page.messages, next: page.next, ..Default::default() })
-}
 
 pub(super) async fn scan(
     broker: &Broker,

@@ -12,12 +12,16 @@ use raft::NodeId;
 use tonic::{Request, Response, Status};
 
 use super::local::{LocalAdmin, deadline, to_wire_error};
-use super::topics::{describe, placement_to, spec_of, topic_info};
+use super::topics::{describe, topic_info};
 use super::{changes, connections, lite, membership, monitoring, node, operations, queues, stats};
 use super::{groups, handovers, messages, queries, specs, subscriptions, tier, traces};
 use crate::machine::{SettingKey, Verdict};
 use crate::monitoring::Rpc;
 use crate::replica::Error;
+
+/// An access point turns the other changes of a topic into `AlterSpec`.
+const ONLY_ALTER_SPEC: Error =
+    Error::BadSetting { field: "the request", why: "must reach a leader as AlterSpec" };
 
 /// Implements the service. A row under `on_leader` has a `Result` of the response and an [`Error`],
 /// which goes into the response's `error`. A row under `as_is` has the result of the RPC itself.
@@ -66,28 +70,13 @@ service! {
             let changed = changes::change(broker, request.into_inner(), deadline()).await?;
             Ok(ChangeResponse { error: None, absent: !changed })
         };
-        put_attributes(PutAttributesRequest) -> PutAttributesResponse = {
-            lite::put_attributes(broker, request.into_inner().attributes.unwrap_or_default()).await?;
-            Ok(PutAttributesResponse::default())
-        };
         list_attributes(ListAttributesRequest) -> ListAttributesResponse = {
             let attributes = lite::list_attributes(broker, request.into_inner()).await?;
             Ok(ListAttributesResponse { error: None, attributes })
         };
 
-        put_topic(PutTopicRequest) -> PutTopicResponse = {
-            let config = broker.catalog.put_topic(spec_of(request.into_inner())?, deadline()).await?;
-            let placement = placement_to(&config.placement);
-            Ok(PutTopicResponse { error: None, version: config.version, placement })
-        };
-        update_topic(UpdateTopicRequest) -> UpdateTopicResponse = {
-            let request = request.into_inner();
-            let counts = queues::counts(&request)?;
-            let spec = spec_of(request.route.unwrap_or_default())?;
-            let options = request.options.unwrap_or_default();
-            broker.catalog.put_queues(spec, Some(counts), options, deadline()).await?;
-            Ok(UpdateTopicResponse::default())
-        };
+        put_topic(PutTopicRequest) -> PutTopicResponse = Err(ONLY_ALTER_SPEC);
+        update_topic(UpdateTopicRequest) -> UpdateTopicResponse = Err(ONLY_ALTER_SPEC);
         list_topics(ListTopicsRequest) -> ListTopicsResponse =
             this.topics(Caller::of(&request).scope.topic).await;
         describe_topic(DescribeTopicRequest) -> DescribeTopicResponse =
@@ -110,11 +99,6 @@ service! {
             }
         };
 
-        put_group(PutGroupRequest) -> PutGroupResponse = {
-            let spec = groups::spec_of(request.into_inner().config.unwrap_or_default())?;
-            broker.catalog.put_group(spec, deadline()).await?;
-            Ok(PutGroupResponse::default())
-        };
         list_groups(ListGroupsRequest) -> ListGroupsResponse =
             this.groups(Caller::of(&request).scope.group).await;
         put_group_options(PutGroupOptionsRequest) -> PutGroupOptionsResponse = {
@@ -137,8 +121,6 @@ service! {
         list_handovers(ListHandoversRequest) -> ListHandoversResponse =
             handovers::list(broker, request.into_inner()).await;
 
-        browse_messages(BrowseMessagesRequest) -> BrowseMessagesResponse =
-            messages::browse(broker, request.into_inner()).await;
         scan_messages(ScanMessagesRequest) -> ScanMessagesResponse =
             messages::scan(broker, request.into_inner()).await;
         import_messages(ImportMessagesRequest) -> ImportMessagesResponse =

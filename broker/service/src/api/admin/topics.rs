@@ -37,7 +37,6 @@ pub(super) fn spec_of(request: PutTopicRequest) -> Result<TopicSpec, Error> {
         permission: Permission::try_from(config.permission)
             .map_err(|_| bad("permission", "is unknown"))?,
         accepts: config.accepts.iter().map(kind).collect::<Result<_, _>>()?,
-        create_only: request.create_only,
         version: request.version,
         placement: placement_of(&request.placement)?,
     })

@@ -1,4 +1,4 @@
-//! Creates, changes, lists and deletes consumer groups.
+//! Validates, lists and deletes consumer groups.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use proto::v2::{CustomizedBackoff, ExponentialBackoff, RetryPolicy};
 use tokio::sync::broadcast;
 
 use super::CatalogOps;
-use crate::machine::{Backoff, Command, DeleteGroup, GroupConfig, PutGroup, Setting, SwitchGroup};
+use crate::machine::{Backoff, Command, DeleteGroup, GroupConfig};
 use crate::replica::Error;
 
 impl CatalogOps {
@@ -91,17 +91,6 @@ impl GroupSpec {
 }
 
 impl CatalogOps {
-    /// Creates or changes a consumer group.
-    pub(crate) async fn put_group(&self, spec: GroupSpec, deadline: Instant) -> Result<(), Error> {
-        self.replica.leading()?;
-        let config = spec.config()?;
-        let GroupSpec { group, version, .. } = spec;
-        let put = Setting::Group(PutGroup { group: group.clone(), config });
-        self.set(version, put, deadline).await?;
-        tracing::info!(%group, "consumer group set");
-        Ok(())
-    }
-
     /// All consumer groups of this broker group.
     pub(crate) async fn list_groups(
         &self,
@@ -134,21 +123,6 @@ impl CatalogOps {
             .administer(&Command::DeleteGroup(DeleteGroup { group: group.clone() }), deadline)
             .await?;
         tracing::info!(%group, "consumer group deleted");
-        Ok(())
-    }
-
-    /// Enables or disables consumption for a consumer group. For `version`, here and in the other
-    /// setters, see [`GroupSpec::version`].
-    pub(crate) async fn switch_group(
-        &self,
-        group: ConsumerGroup,
-        enabled: bool,
-        version: u64,
-        deadline: Instant,
-    ) -> Result<(), Error> {
-        let switch = SwitchGroup { group: group.clone(), enabled };
-        self.set(version, Setting::Switch(switch), deadline).await?;
-        tracing::info!(%group, enabled, "consumer group switched");
         Ok(())
     }
 }

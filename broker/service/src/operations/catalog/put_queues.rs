@@ -8,66 +8,28 @@ use super::{CatalogOps, topics::TopicSpec};
 use crate::machine::base::level::KEEP_UNREAD;
 use crate::machine::{
     AddSubscriptions, Command, KeepUnread, Outcome, PutQueues, PutTopic, PutTopicOptions,
-    QueueCounts, Subscribe, TopicConfig, writable_hosts,
+    QueueCounts, Subscribe, TopicConfig,
 };
 use crate::replica::{Error, unexpected};
 
 impl CatalogOps {
-    /// Without `counts`, those of `spec` apply, and surplus queues stay readable.
+    /// Changes a topic's counts and options in this broker group alone, and keeps its placement.
     pub async fn put_queues(
         &self,
         spec: TopicSpec,
-        counts: Option<QueueCounts>,
+        counts: QueueCounts,
         options: TopicOptions,
         deadline: Instant,
-    ) -> Result<TopicConfig, Error> {
-        self.replica.leading()?;
+    ) -> Result<(), Error> {
         let config = self.topic_config(&spec)?;
-        let TopicSpec { topic, create_only, .. } = spec;
-        if !create_only && self.would_drop_deduplication(&topic, &config) {
-            let why = "deduplicates, so its queues can be changed only through an upgraded node";
-            return Err(Error::BadSetting { field: "the topic", why });
-        }
-        let write = config.queues;
-        let permission = config.permission;
-        let plain = QueueCounts::plain(write, permission);
-        if options.local_time_ms() > 0 {
-            check_local_time(&topic, options.local_time_ms())?;
-        }
-        let options = self.changed_topic_options(&topic, options)?;
-        let is_plain = options.is_none() && counts.is_none_or(|counts| counts == plain);
+        let options = self.changed_topic_options(&spec.topic, options)?;
 
-        let mut created = false;
-        if is_plain && self.view.topic(&topic).is_none() {
-            created = self.create_if_absent(&topic, &config, deadline).await?;
-        }
-        if !created && !create_only {
-            let before = self.view.read(|state| Some(state.topic(&topic)?.queue_config().counts));
-            let read = before.map_or(plain.read, |before| {
-                queues::read_count_after(before.read, before.write, write)
-            });
-            let counts = counts.unwrap_or(QueueCounts { read, ..plain });
-            let put = PutQueues { topic: topic.clone(), config: config.clone(), counts };
-            let put = match options {
-                Some(options) => Command::PutTopicOptions(PutTopicOptions { queues: put, options }),
-                None => Command::PutQueues(put),
-            };
-            created = is_new(&self.replica.submit(put.encode(), deadline).await?);
-        }
-
-        tracing::info!(%topic, version = config.version, created, "topic set");
-        self.view.topic(&topic).ok_or(Error::TopicNotFound(topic))
-    }
-
-    /// `PutQueues` carries no placement of keys, without which the topic cannot deduplicate.
-    fn would_drop_deduplication(&self, topic: &Topic, config: &TopicConfig) -> bool {
-        self.view.read(|state| {
-            let history = state.catalog.placement_history(topic);
-            let placement = history
-                .filter(|history| history.deduplication().is_some())
-                .and_then(|history| history.placement());
-            placement.is_some_and(|placement| placement.queues != writable_hosts(config))
-        })
+        let queues = PutQueues { topic: spec.topic, config, counts };
+        let put = match options {
+            Some(options) => Command::PutTopicOptions(PutTopicOptions { queues, options }),
+            None => Command::PutQueues(queues),
+        };
+        self.replica.submit(put.encode(), deadline).await.map(drop)
     }
 
     /// Returns whether the topic is new.
@@ -130,17 +92,6 @@ impl CatalogOps {
         let keep = Command::KeepUnread(KeepUnread(AddSubscriptions(subscriptions)));
         self.replica.administer(&keep, deadline).await
     }
-}
-
-fn check_local_time(topic: &Topic, ms: u64) -> Result<(), Error> {
-    let why = match ms {
-        _ if queues::is_internal(topic) => {
-            "cannot be set: retries and dead letters always stay local"
-        }
-        ..1000 => "must be at least 1s",
-        _ => return Ok(()),
-    };
-    Err(Error::BadSetting { field: "local time", why })
 }
 
 fn is_new(outcome: &Outcome) -> bool {

@@ -1,16 +1,13 @@
-//! Creates, lists, describes and deletes topics.
+//! Validates, lists, describes and deletes topics.
 
 use std::{collections::BTreeSet, time::Instant};
 
-use proto::admin::TopicOptions;
 use proto::v2::{MessageType, Permission};
 use proto::{BrokerName, QueueId, QueueOffset, Topic};
 
 use super::CatalogOps;
 use crate::machine::base::limits;
-use crate::machine::{
-    Command, DeleteTopic, PutRetention, Rejection, Retention, Setting, TopicConfig,
-};
+use crate::machine::{Command, DeleteTopic, Rejection, TopicConfig};
 use crate::replica::Error;
 use crate::replica::propose::next_version;
 
@@ -30,8 +27,6 @@ pub struct TopicSpec {
     pub permission: Permission,
     /// The message types it accepts. Not empty.
     pub accepts: Vec<MessageType>,
-    /// Leaves an existing topic unchanged.
-    pub create_only: bool,
     /// The same in all broker groups; 0 lets this group choose one.
     pub version: u64,
     /// Queues per broker group; empty means this group only.
@@ -50,15 +45,6 @@ pub struct QueueRange {
 }
 
 impl CatalogOps {
-    /// Creates or changes a topic, and returns its resulting configuration.
-    pub(crate) async fn put_topic(
-        &self,
-        spec: TopicSpec,
-        deadline: Instant,
-    ) -> Result<TopicConfig, Error> {
-        self.put_queues(spec, None, TopicOptions::default(), deadline).await
-    }
-
     pub(crate) fn topic_config(&self, spec: &TopicSpec) -> Result<TopicConfig, Error> {
         let bad = |field, why| Err(Error::BadSetting { field, why });
         if spec.permission == Permission::Unspecified {
@@ -136,20 +122,6 @@ impl CatalogOps {
             .administer(&Command::DeleteTopic(DeleteTopic { topic: topic.clone() }), deadline)
             .await?;
         tracing::info!(%topic, "topic deleted");
-        Ok(())
-    }
-
-    /// Sets the topic's retention.
-    pub(crate) async fn put_retention(
-        &self,
-        topic: Topic,
-        retention: Retention,
-        version: u64,
-        deadline: Instant,
-    ) -> Result<(), Error> {
-        let put = PutRetention { topic: topic.clone(), retention };
-        self.set(version, Setting::Retention(put), deadline).await?;
-        tracing::info!(%topic, ms = retention.ms, bytes = retention.bytes, "retention set");
         Ok(())
     }
 }

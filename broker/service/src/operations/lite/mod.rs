@@ -1,6 +1,5 @@
 //! The attributes and subscriptions of lite topics.
 
-mod admin;
 mod subscribe;
 pub mod task;
 

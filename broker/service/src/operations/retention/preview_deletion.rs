@@ -42,6 +42,16 @@ impl RetentionOps {
         if !request.skip_queues {
             self.clients.await_announcements().await?;
         }
+
+        self.count_deletion(request, deadline).await
+    }
+
+    /// The same at once, so it may miss broadcasting consumers after a change of leader.
+    pub(crate) async fn count_deletion(
+        self: &Arc<Self>,
+        request: PreviewDeletionRequest,
+        deadline: Instant,
+    ) -> Result<PreviewDeletionResponse, Error> {
         self.replica.catch_up(deadline).await?;
 
         let ops = Arc::clone(self);

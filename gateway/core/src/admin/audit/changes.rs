@@ -69,7 +69,7 @@ impl From<Change> for Vec<Change> {
     }
 }
 
-/// Each part has the action of the RPC that changes it alone, on which alerts may depend.
+/// Each part has an action of its own, on which alerts may depend.
 pub(in crate::admin) fn topic_changes(spec: &admin::TopicSpec) -> Vec<Change> {
     let name = &spec.topic;
     let mut changes = Vec::new();
@@ -109,15 +109,11 @@ pub(in crate::admin) fn group_changes(spec: &admin::GroupSpec) -> Vec<Change> {
 }
 
 pub(in crate::admin) fn one_change(change: Option<&change_request::Change>) -> Change {
-    use change_request::Change::{
-        DeleteGroup, DeleteTopic, PutLiveSetting, PutQuota, PutRetention, RetireTopic, SwitchGroup,
-    };
+    use change_request::Change::{DeleteGroup, DeleteTopic, PutLiveSetting, PutQuota, RetireTopic};
     match change {
         Some(DeleteTopic(topic)) => Change::topic("DeleteTopic", topic),
         Some(RetireTopic(it)) => Change::topic("RetireTopic", &it.topic),
-        Some(PutRetention(it)) => Change::topic("PutRetention", &it.topic),
         Some(DeleteGroup(group)) => Change::group("DeleteGroup", Subject::Group, group),
-        Some(SwitchGroup(it)) => Change::group("SwitchGroup", Subject::Group, &it.group),
         Some(PutQuota(it)) => {
             Change::new("PutQuota", Subject::Quota(it.kind()), kind(it.kind()), &it.name)
         }

@@ -27,8 +27,6 @@ const CHANGES: &[&str] = &[
     "Drain",
     "ImportMessages",
     "MakeSnapshot",
-    "PutAttributes",
-    "PutGroup",
     "PutGroupOptions",
     "PutTopic",
     "ResolveTransaction",
@@ -39,7 +37,6 @@ const CHANGES: &[&str] = &[
 
 const READS: &[&str] = &[
     "BrokerStats",
-    "BrowseMessages",
     "ClusterStatus",
     "DescribeClients",
     "DescribeReplicas",

@@ -62,12 +62,7 @@ impl AdminFanout {
             return Err(unreachable.pop().map_or_else(missing, |(_, error)| error.of_read()));
         }
         let old = known.unwrap_or(&defaults);
-        let mut base = old.clone();
-        if mode.replaces_request_modes {
-            base.options.pop_topics.clear();
-            base.options.pull_topics.clear();
-        }
-        let new = base.changed(&change, next_version(old.version()));
+        let new = old.changed(&change, next_version(old.version()));
         let new = new.map_err(|error| rejected(error.to_string()))?;
 
         let writes = catalogs.into_iter().map(|(broker, catalog)| Write {

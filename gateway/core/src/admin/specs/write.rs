@@ -19,8 +19,6 @@ pub(super) struct Mode {
     pub(super) update_only: bool,
     /// Allows queue counts that hide unread messages.
     pub(super) hide_unread: bool,
-    /// The request modes of the change replace all that the consumer group has.
-    pub(super) replaces_request_modes: bool,
 }
 
 /// The feature level from which a broker group knows `expire_unread`.

@@ -18,7 +18,7 @@ use proto::{
         ListTimersResponse, ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest,
         ListTransactionsResponse, PutTopicRequest, QueryMessagesRequest, QueryMessagesResponse,
         QueueInfo, Quota, ResolveTransactionRequest, ResolveTransactionResponse, SpecListing,
-        TimerStretch, TrackMessageRequest, TrackMessageResponse, Transaction,
+        SwitchGroup, TimerStretch, TrackMessageRequest, TrackMessageResponse, Transaction,
         change_request::Change, error::Fate, operation::Kind,
     },
     mock::RpcResult,
@@ -43,6 +43,7 @@ pub(crate) struct FakeAdmin {
 pub(crate) struct Recorded {
     pub puts: Vec<PutTopicRequest>,
     pub group_puts: Vec<GroupConfig>,
+    pub switches: Vec<SwitchGroup>,
     pub changes: Vec<Change>,
     /// Redrives, resends and purges, which respond with a count of messages.
     pub counting_calls: usize,
@@ -86,7 +87,7 @@ impl proto::mock::PartialAdmin for FakeAdmin {
             let mut recorded = self.recorded();
             recorded.puts.extend(parts.route.and_then(|update| update.route));
             recorded.group_puts.extend(parts.config);
-            recorded.changes.extend(parts.switch.map(Change::SwitchGroup));
+            recorded.switches.extend(parts.switch);
         }
         Ok(Response::new(Default::default()))
     }

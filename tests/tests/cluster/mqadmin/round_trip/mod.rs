@@ -7,7 +7,7 @@ mod readers;
 use std::time::Duration;
 
 use proto::admin::operation::Kind;
-use proto::admin::{BrowseMessagesRequest, BrowsedMessage, ResendMessage};
+use proto::admin::{BrowseMessagesRequest, BrowsedMessage, ResendMessage, ScanMessagesRequest};
 use raftmq_client::{LiteOffset, Message, SimpleConsumer};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tests::cluster::DRAIN;
@@ -33,7 +33,8 @@ async fn browse(cluster: &Cluster, topic: &str) -> Vec<BrowsedMessage> {
 
     let mut entries = Vec::new();
     loop {
-        let response = cluster.nodes[0].rpc().admin().browse_messages(request.clone()).await;
+        let scan = ScanMessagesRequest::from(request.clone());
+        let response = cluster.nodes[0].rpc().admin().scan_messages(scan).await;
         let page = response.expect("a response").into_inner();
         assert_eq!(page.error, None);
 

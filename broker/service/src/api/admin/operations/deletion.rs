@@ -1,6 +1,6 @@
 //! Deletes a topic, a consumer group, or the older messages of a topic.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use proto::admin::message_count::Kind;
 use proto::admin::{MessageCount, PreviewDeletionRequest, PurgeMessages};
@@ -76,22 +76,19 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Only a plan counts the unread messages of each consumer group, which takes longest. A count
-    /// that fails or is slow does not stop the operation itself.
-    async fn count(
-        &mut self,
-        mut request: PreviewDeletionRequest,
-    ) -> Result<Vec<MessageCount>, Error> {
-        request.skip_queues |= !self.is_plan;
-        let count = self.broker.retention.preview_deletion(request, self.deadline);
-        if !self.is_plan {
-            let counted = tokio::time::timeout(COUNT_TIME, count).await;
-            return Ok(counted.ok().and_then(Result::ok).unwrap_or_default().counts);
-        }
+    /// A count that fails or is slow does not stop the operation itself, whose outcome then says so.
+    async fn count(&mut self, request: PreviewDeletionRequest) -> Result<Vec<MessageCount>, Error> {
+        let retention = &self.broker.retention;
+        let counted = if self.is_plan {
+            Some(retention.preview_deletion(request, self.deadline).await?)
+        } else {
+            let count = retention.count_deletion(request, Instant::now() + COUNT_TIME);
+            tokio::time::timeout(COUNT_TIME, count).await.ok().and_then(Result::ok)
+        };
 
-        let counted = count.await?;
-        self.outcome.is_incomplete |= counted.error.is_some();
-        Ok(counted.counts)
+        let counted = counted.filter(|counted| counted.error.is_none());
+        self.outcome.is_incomplete |= counted.is_none();
+        Ok(counted.unwrap_or_default().counts)
     }
 
     fn keep(&mut self, item: MessageCount) {
