@@ -2,13 +2,11 @@
 
 use std::io::Read as _;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
 use flate2::read::MultiGzDecoder;
 use proto::{
     limits::GRPC_BYTES,
     v2::{self, Encoding},
 };
-use serde_json::Value;
 
 /// Characters of a body in a table.
 const PREVIEW_CHARS: usize = 60;
@@ -28,14 +26,6 @@ pub(super) fn decompress(message: &mut v2::Message) -> bool {
         message.body = plain.into();
     }
     is_whole
-}
-
-/// Sets `body`. Since that is text, a body that is not UTF-8 also gets `body_base64`.
-pub(super) fn add_to_json(body: &[u8], json: &mut Value) {
-    json["body"] = String::from_utf8_lossy(body).into();
-    if str::from_utf8(body).is_err() {
-        json["body_base64"] = STANDARD.encode(body).into();
-    }
 }
 
 /// The start of a body, for a table.

@@ -10,12 +10,13 @@ use proto::{
     admin::{QueryMessagesRequest, QueryTracesRequest, StoredMessage, query_messages_request::By},
     queues::is_internal,
 };
-use serde_json::json;
+use serde::Serialize;
 
 use super::{
-    query::{self, DEFAULT_LIMIT, INCOMPLETE, ReadOptions, TimeRange, details},
+    fields::{id_of, system_properties},
+    query::{self, DEFAULT_LIMIT, Details, INCOMPLETE, ReadOptions, TimeRange},
     tier_search::Found,
-    timeline::{MAX_CONCURRENT_QUERIES, Timelines},
+    timeline::{MAX_CONCURRENT_QUERIES, Timelines, Trace},
     waiting::Waiting,
 };
 use crate::{
@@ -52,6 +53,17 @@ struct Search {
     failures: Vec<(String, Failure)>,
 }
 
+#[derive(Serialize)]
+struct Output<'a> {
+    #[serde(flatten)]
+    details: &'a Details<'a>,
+    #[serde(flatten)]
+    waiting: &'a Waiting,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unsearched_topics: Vec<&'a String>,
+    traces: Vec<Trace<'a>>,
+}
+
 impl ById {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let topics = match &self.topic {
@@ -66,18 +78,25 @@ impl ById {
         let mut timelines = self.timelines(session, topics, &search).await;
 
         // A message that is not stored may still have a trace: a rolled back one, for example.
-        let mut report = if search.messages.is_empty() {
+        if search.messages.is_empty() {
             let may_have_gaps = timelines.may_have_gaps();
             if !timelines.keep_histories() && waiting.is_empty() {
                 return Err(self.not_found(&mut search, may_have_gaps).into());
             }
-            let report = Report::new(json!({ "messages": [] }));
-            let is_absent = search.failures.is_empty() && waiting.is_empty();
-            if is_absent { report.line(self.absence(&search)) } else { waiting.add_to(report) }
-        } else {
-            details(session, &search.messages).await?
-        };
+        }
 
+        let details = Details::read(session, &search.messages).await?;
+        let output = Output {
+            details: &details,
+            waiting: &waiting,
+            unsearched_topics: search.failures.iter().map(|(topic, _)| topic).collect(),
+            traces: timelines.traces(),
+        };
+        let mut report = waiting.add_to(details.add_to(Report::new(output))?);
+
+        if search.messages.is_empty() && search.failures.is_empty() && waiting.is_empty() {
+            report = report.line(self.absence(&search));
+        }
         if self.key.is_some() && !search.messages.is_empty() && !search.incomplete.is_empty() {
             report = report.line("there may be more: narrow the time with -b and -e");
         }
@@ -85,12 +104,7 @@ impl ById {
             report =
                 report.line(format!("topic {topic} was not fully searched: {}", failure.reason()));
         }
-
-        let unsearched: Vec<_> = search.failures.iter().map(|(topic, _)| topic).collect();
-        if !unsearched.is_empty() {
-            report = report.field("unsearched_topics", json!(unsearched));
-        }
-        Ok(timelines.add_to(report).field("traces", timelines.to_json()))
+        Ok(timelines.add_to(report))
     }
 
     /// A topic that fails does not keep the others from being searched.
@@ -219,15 +233,10 @@ impl ById {
     }
 }
 
-fn id_of(stored: &StoredMessage) -> &str {
-    let system = stored.message.as_ref().and_then(|message| message.system_properties.as_ref());
-    system.map_or("", |system| &system.message_id)
-}
-
 /// The topic in which a message is traced. For a dead letter, that is its original topic.
 fn origin(topic: &str, stored: &StoredMessage) -> String {
-    let system = stored.message.as_ref().and_then(|message| message.system_properties.as_ref());
-    let dead_letter = system.and_then(|system| system.dead_letter_queue.as_ref());
+    let dead_letter =
+        system_properties(stored).and_then(|system| system.dead_letter_queue.as_ref());
     let is_dead_letter = topic.parse::<Topic>().is_ok_and(|topic| topic.is_dead_letters());
 
     match dead_letter {

@@ -15,9 +15,9 @@ use proto::{
 use raftmq_client::{
     ClientConfig, FilterExpression, InitialOffset, MessageQueue, MessageView, PullConsumer,
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::{body, query::query, send_message};
+use super::{body, fields::Content, query::query, send_message};
 use crate::{
     admin::{session::Session, topics::route, ui::time::TimeArg},
     failure::Failure,
@@ -64,6 +64,21 @@ pub(crate) struct Consume {
     most: u32,
 }
 
+#[derive(Serialize)]
+struct Output<'a> {
+    messages: Vec<Consumed<'a>>,
+}
+
+#[derive(Serialize)]
+struct Consumed<'a> {
+    broker: &'a str,
+    queue: i32,
+    offset: i64,
+    message_id: &'a str,
+    #[serde(flatten)]
+    content: Content,
+}
+
 impl Consume {
     /// Reads without consuming: nothing is committed or marked in flight.
     pub(crate) async fn run(self, session: &Session, config: ClientConfig) -> Result<Report> {
@@ -75,22 +90,7 @@ impl Consume {
         let consumer = consumer.build().await.map_err(|error| failure(&error))?;
         let read = self.read(session, &consumer).await;
         consumer.close().await;
-        let messages = read?;
-        let mut rows = Rows::new(["broker", "queue", "offset", "message id", "tag", "body"]);
-        for message in &messages {
-            let queue = message.queue();
-            rows.push([
-                queue.broker_name().to_owned(),
-                queue.id().to_string(),
-                message.offset().to_string(),
-                message.message_id().to_owned(),
-                message.tag().unwrap_or_default().to_owned(),
-                body::preview(message.body()),
-            ]);
-        }
-        let json = messages.iter().map(as_json).collect::<Vec<_>>();
-        let line = format!("{} messages", messages.len());
-        Ok(Report::new(json!({ "messages": json })).rows(rows).line(line))
+        Ok(report(&read?))
     }
 
     async fn read(&self, session: &Session, consumer: &PullConsumer) -> Result<Vec<MessageView>> {
@@ -212,16 +212,27 @@ async fn seek_to(consumer: &PullConsumer, queue: &MessageQueue, time: TimeArg) -
     Ok(found.map_err(|error| failure(&error))?)
 }
 
-fn as_json(message: &MessageView) -> Value {
-    let mut json = json!({
-        "broker": message.queue().broker_name(),
-        "queue": message.queue().id(),
-        "offset": message.offset(),
-        "message_id": message.message_id(),
-        "tag": message.tag(),
-        "keys": message.keys(),
-        "properties": message.properties(),
-    });
-    body::add_to_json(message.body(), &mut json);
-    json
+fn report(read: &[MessageView]) -> Report {
+    let mut rows = Rows::new(["broker", "queue", "offset", "message id", "tag", "body"]);
+    let mut messages = Vec::new();
+    for view in read {
+        let message = Consumed {
+            broker: view.queue().broker_name(),
+            queue: view.queue().id(),
+            offset: view.offset(),
+            message_id: view.message_id(),
+            content: Content::new(view.tag(), view.keys(), view.properties(), view.body()),
+        };
+        rows.push([
+            message.broker.to_owned(),
+            message.queue.to_string(),
+            message.offset.to_string(),
+            message.message_id.to_owned(),
+            view.tag().unwrap_or_default().to_owned(),
+            body::preview(view.body()),
+        ]);
+        messages.push(message);
+    }
+
+    Report::new(Output { messages }).rows(rows).line(format!("{} messages", read.len()))
 }

@@ -3,6 +3,7 @@
 mod body;
 pub(super) mod by_id;
 pub(super) mod consume_message;
+mod fields;
 pub(super) mod files;
 mod pending;
 pub(super) mod purge;

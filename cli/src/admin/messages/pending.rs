@@ -1,9 +1,9 @@
 //! The keys and bodies of half messages and of delayed messages that are not due yet.
 
 use proto::admin::{PendingMessage, ReadPendingRequest};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::body;
+use super::{body, fields::Content};
 use crate::{admin::session::Session, failure::Failure, terminal};
 
 /// Bytes of each body in a listing of several messages.
@@ -24,8 +24,7 @@ pub(super) async fn read(
     while messages.len() < count {
         request.transaction_ids = ids.iter().take(BATCH).cloned().collect();
         request.timers = timers.iter().take(BATCH).copied().collect();
-        let call = session.partial(request.clone());
-        let read = call.await;
+        let read = session.partial(request.clone()).await;
         match read.and_then(|read| Failure::of(read.error).map(|()| read.messages)) {
             Ok(read) if read.is_empty() => break,
             Ok(read) => {
@@ -53,13 +52,19 @@ pub(super) fn cells(pending: &PendingMessage) -> [String; 2] {
     [keys.unwrap_or_default(), body::preview(&message.body)]
 }
 
-pub(super) fn add_to_json(pending: &PendingMessage, json: &mut Value) {
-    let Some(message) = &pending.message else { return };
-    let system = message.system_properties.clone().unwrap_or_default();
-    json["tag"] = json!(system.tag);
-    json["keys"] = json!(system.keys);
-    json["properties"] = json!(message.user_properties);
-    json["body_bytes"] = pending.body_bytes.into();
-    json["body_truncated"] = (message.body.len() < pending.body_bytes as usize).into();
-    body::add_to_json(&message.body, json);
+/// The fields that a listing has only for a message that could be read.
+#[derive(Serialize)]
+pub(super) struct Excerpt {
+    #[serde(flatten)]
+    content: Content,
+    body_bytes: u32,
+    body_truncated: bool,
+}
+
+impl Excerpt {
+    pub(super) fn of(pending: &PendingMessage) -> Option<Self> {
+        let message = pending.message.as_ref()?;
+        let body_truncated = message.body.len() < pending.body_bytes as usize;
+        Some(Self { content: Content::of(message), body_bytes: pending.body_bytes, body_truncated })
+    }
 }

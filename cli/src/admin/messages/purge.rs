@@ -12,7 +12,7 @@ use proto::{
     },
 };
 use raftmq_admin::Summary;
-use serde_json::json;
+use serde::Serialize;
 
 use super::scan::dead_letter_topic;
 use crate::{
@@ -47,6 +47,18 @@ pub(crate) struct Discard {
     flags: OperationFlags,
 }
 
+/// A consumer group without a dead letter topic has only the topic and the counts.
+#[derive(Default, Serialize)]
+struct Purged<'a> {
+    topic: &'a str,
+    messages: u64,
+    unread: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    before_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dry_run: Option<bool>,
+}
+
 impl Purge {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let (summary, report) = purge(session, &self.topic, self.end, &self.flags).await?;
@@ -69,8 +81,8 @@ impl Discard {
             Box::pin(Summary::plan(session, nothing, UNASKED_TIME_LIMIT)).await
         };
         if probe.is_err_and(|error| error.cause() == Cause::TopicNotFound) {
-            let json = json!({ "topic": topic.as_str(), "messages": 0, "unread": 0 });
-            return Ok(Report::new(json).line(format!("{} has no dead letters", self.group)));
+            let purged = Purged { topic: topic.as_str(), ..Default::default() };
+            return Ok(Report::new(purged).line(format!("{} has no dead letters", self.group)));
         }
 
         Ok(purge(session, &topic, self.end, &self.flags).await?.1)
@@ -101,12 +113,11 @@ async fn purge(
     let summary = flags.run(session, operation, ask).await?;
 
     let [messages, unread] = counts(&summary);
-    let json = json!({
-        "topic": topic.as_str(), "before_ms": before_ms, "dry_run": flags.dry_run,
-        "messages": messages, "unread": unread,
-    });
+    let dry_run = Some(flags.dry_run);
+    let purged =
+        Purged { topic: topic.as_str(), messages, unread, before_ms: Some(before_ms), dry_run };
     let verb = if summary.is_plan() { "dry run: would delete" } else { "deleted" };
-    let report = Report::new(json).line(format!("{verb} {}", in_words(&summary)));
+    let report = Report::new(purged).line(format!("{verb} {}", in_words(&summary)));
     let report = operation::report(&summary, report);
     Ok((summary, report))
 }

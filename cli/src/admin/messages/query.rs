@@ -11,15 +11,16 @@ use proto::{
         query_messages_request::{By, Reading},
     },
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::{
     body,
+    fields::{Content, system_properties},
     scan::{Scan, parse_sql},
     selection::Filters,
     tail::{Tail, TailFlags},
     tier_search::Found,
-    tracks,
+    tracks::{self, Track},
     waiting::Waiting,
 };
 use crate::{
@@ -114,7 +115,8 @@ impl ByOffset {
 
         let topic = self.topic.to_string();
         let found: Vec<_> = found.messages.into_iter().map(|one| (topic.clone(), one)).collect();
-        details(session, &found).await
+        let details = Details::read(session, &found).await?;
+        details.add_to(Report::new(&details))
     }
 }
 
@@ -205,7 +207,7 @@ impl ByKey {
             waiting = Waiting::find(session, &[request.topic], request.by).await;
         }
 
-        let report = waiting.add_to(list(&response, false, advice));
+        let report = waiting.add_to(list(&response, &waiting, false, advice));
         match problem {
             Some(why) if response.messages.is_empty() && waiting.is_empty() => {
                 Err(Failure::NotDone(why).into())
@@ -277,7 +279,7 @@ impl Print {
             found = self.scan(session, &request).await?;
         }
         let advice = if is_short(&found) { "narrow the time" } else { RAISE_LIMIT };
-        Ok(list(&found, self.body, advice).beside(found.error))
+        Ok(list(&found, &Waiting::default(), self.body, advice).beside(found.error))
     }
 
     fn to_tail<'a>(&'a self, session: &'a Session, as_json: bool) -> Tail<'a> {
@@ -311,9 +313,7 @@ impl Print {
     ) -> Result<QueryMessagesResponse, Failure> {
         let mut found = search(session, request.clone()).await?;
         found.messages.retain(|stored| {
-            let system =
-                stored.message.as_ref().and_then(|message| message.system_properties.as_ref());
-            self.tags.matches(system.and_then(|system| system.tag.as_deref()))
+            self.tags.matches(system_properties(stored).and_then(|system| system.tag.as_deref()))
         });
         Ok(found)
     }
@@ -380,53 +380,80 @@ pub(super) async fn search(
     Ok(response)
 }
 
-/// Reports every field and the consumption status of each message.
-pub(super) async fn details(
-    session: &Session,
-    found: &[(String, StoredMessage)],
-) -> Result<Report> {
-    let mut json = Vec::new();
-    let mut facts = Vec::new();
-    for (topic, stored) in found {
-        let tracks = tracks::read(session, topic, stored).await?;
-        let mut message = message_json(stored);
-        message["topic"] = topic.as_str().into();
-        message["tracks"] = tracks.iter().map(tracks::Track::json).collect();
-        facts.push((message.clone(), tracks));
-        json.push(message);
-    }
-    let mut report = Report::new(json!({ "messages": json }));
-    for (mut message, tracks) in facts {
-        if message["log_offset"] == 0 {
-            message["log_offset"] = "none: in tiered storage".into();
+/// Every field and the consumption status of each message.
+#[derive(Serialize)]
+pub(super) struct Details<'a> {
+    messages: Vec<Tracked<'a>>,
+}
+
+#[derive(Serialize)]
+struct Tracked<'a> {
+    topic: &'a str,
+    #[serde(flatten)]
+    message: Message<'a>,
+    tracks: Vec<Track>,
+}
+
+impl<'a> Details<'a> {
+    pub(super) async fn read(
+        session: &Session,
+        found: &'a [(String, StoredMessage)],
+    ) -> Result<Self> {
+        let mut messages = Vec::new();
+        for (topic, stored) in found {
+            let tracks = tracks::read(session, topic, stored).await?;
+            messages.push(Tracked { topic, message: Message::of(stored), tracks });
         }
-        let mut rows = Rows::new(["property", "value"]);
-        for name in FIELDS {
-            let value = &message[name];
-            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            if !matches!(text.as_str(), "null" | "[]" | "{}") {
-                rows.push([name.to_owned(), text]);
+        Ok(Self { messages })
+    }
+
+    pub(super) fn add_to(&self, mut report: Report) -> Result<Report> {
+        for tracked in &self.messages {
+            let fields = serde_json::to_value(tracked)?;
+            let mut rows = Rows::new(["property", "value"]);
+            for name in FIELDS {
+                let value = &fields[name];
+                let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                if name == "log_offset" && tracked.message.log_offset == 0 {
+                    rows.push([name.to_owned(), "none: in tiered storage".to_owned()]);
+                } else if !matches!(text.as_str(), "null" | "[]" | "{}") {
+                    rows.push([name.to_owned(), text]);
+                }
+            }
+
+            report = report.rows(rows);
+            if !tracked.tracks.is_empty() {
+                report = report.rows(tracks::rows(&tracked.tracks));
             }
         }
-        report = report.rows(rows);
-        if !tracks.is_empty() {
-            report = report.rows(tracks::rows(&tracks));
-        }
+        Ok(report)
     }
-    Ok(report)
+}
+
+#[derive(Serialize)]
+struct Listing<'a> {
+    messages: Vec<Message<'a>>,
+    truncated: bool,
+    #[serde(flatten)]
+    waiting: &'a Waiting,
 }
 
 /// `advice` tells how to see the messages beyond a truncated response.
-pub(super) fn list(response: &QueryMessagesResponse, bodies: bool, advice: &str) -> Report {
-    let messages = &response.messages;
-    let json: Vec<_> = messages.iter().map(message_json).collect();
-    let report = Report::new(json!({ "messages": json, "truncated": response.truncated }));
+pub(super) fn list(
+    response: &QueryMessagesResponse,
+    waiting: &Waiting,
+    bodies: bool,
+    advice: &str,
+) -> Report {
+    let messages: Vec<_> = response.messages.iter().map(Message::of).collect();
     let header = ["broker", "queue", "offset", "stored (UTC)", "id", "tag", "keys", "body"];
     let mut rows = Rows::new(header.map(heading));
-    for stored in messages {
-        rows.push(row(stored, bodies));
+    for message in &messages {
+        rows.push(message.row(bodies));
     }
-    let report = report.rows(rows);
+
+    let report =
+        Report::new(Listing { messages, truncated: response.truncated, waiting }).rows(rows);
     if !response.truncated {
         report
     } else if response.messages.is_empty() {
@@ -436,48 +463,59 @@ pub(super) fn list(response: &QueryMessagesResponse, bodies: bool, advice: &str)
     }
 }
 
-/// The cells of a message in a list.
-pub(super) fn row(stored: &StoredMessage, bodies: bool) -> [String; 8] {
-    let message = message_json(stored);
-    let text = |name: &str| message[name].as_str().unwrap_or_default().to_owned();
-    let keys = message["keys"].as_array().into_iter().flatten();
-    let keys: Vec<_> = keys.filter_map(Value::as_str).collect();
-    let size = format!("{} bytes", message["body_bytes"]);
-
-    [
-        stored.broker_name.clone(),
-        stored.queue_id.to_string(),
-        stored.offset.to_string(),
-        format_time(stored.stored_ms),
-        text("id"),
-        text("tag"),
-        keys.join(" "),
-        if bodies { text("body") } else { size },
-    ]
+#[derive(Serialize)]
+pub(super) struct Message<'a> {
+    broker: &'a str,
+    queue: u32,
+    offset: u64,
+    stored_ms: u64,
+    stored: String,
+    log_offset: u64,
+    log_bytes: u32,
+    id: String,
+    message_group: Option<String>,
+    born: Option<String>,
+    born_host: String,
+    body_bytes: usize,
+    #[serde(flatten)]
+    content: Content,
 }
 
-pub(super) fn message_json(stored: &StoredMessage) -> Value {
-    let mut message = stored.message.clone().unwrap_or_default();
-    body::decompress(&mut message);
-    let system = message.system_properties.unwrap_or_default();
-    let born = system.born_timestamp.map(|time| time.to_string());
-    let mut json = json!({
-        "broker": stored.broker_name,
-        "queue": stored.queue_id,
-        "offset": stored.offset,
-        "stored_ms": stored.stored_ms,
-        "stored": format_time(stored.stored_ms),
-        "log_offset": stored.log_offset,
-        "log_bytes": stored.log_bytes,
-        "id": system.message_id,
-        "tag": system.tag,
-        "keys": system.keys,
-        "message_group": system.message_group,
-        "born": born,
-        "born_host": system.born_host,
-        "properties": message.user_properties,
-        "body_bytes": message.body.len(),
-    });
-    body::add_to_json(&message.body, &mut json);
-    json
+impl<'a> Message<'a> {
+    pub(super) fn of(stored: &'a StoredMessage) -> Self {
+        let mut message = stored.message.clone().unwrap_or_default();
+        body::decompress(&mut message);
+        let content = Content::of(&message);
+        let system = message.system_properties.unwrap_or_default();
+
+        Self {
+            broker: &stored.broker_name,
+            queue: stored.queue_id,
+            offset: stored.offset,
+            stored_ms: stored.stored_ms,
+            stored: format_time(stored.stored_ms),
+            log_offset: stored.log_offset,
+            log_bytes: stored.log_bytes,
+            id: system.message_id,
+            message_group: system.message_group,
+            born: system.born_timestamp.map(|time| time.to_string()),
+            born_host: system.born_host,
+            body_bytes: message.body.len(),
+            content,
+        }
+    }
+
+    /// The cells of the message in a list.
+    pub(super) fn row(&self, bodies: bool) -> [String; 8] {
+        [
+            self.broker.to_owned(),
+            self.queue.to_string(),
+            self.offset.to_string(),
+            self.stored.clone(),
+            self.id.clone(),
+            self.content.tag.clone().unwrap_or_default(),
+            self.content.keys.join(" "),
+            if bodies { self.content.body.clone() } else { format!("{} bytes", self.body_bytes) },
+        ]
+    }
 }

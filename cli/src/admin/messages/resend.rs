@@ -12,10 +12,11 @@ use proto::{
     },
 };
 use raftmq_admin::Summary;
-use serde_json::json;
+use serde::Serialize;
 
 use super::{
-    query::query_with_cause, scan::dead_letter_topic, selection::Filters, tier_search::Found,
+    fields::id_of, query::query_with_cause, scan::dead_letter_topic, selection::Filters,
+    tier_search::Found,
 };
 use crate::{
     admin::{
@@ -68,6 +69,13 @@ pub(crate) struct Resend {
     flags: OperationFlags,
 }
 
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Output<'a> {
+    One { group: &'a str, topic: &'a str, id: &'a str, broker: &'a str, queue: u32, offset: u64 },
+    Matches { group: &'a str, topic: &'a str, dry_run: bool, count: u64 },
+}
+
 impl Resend {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         if self.id.is_some() || self.offset.is_some() {
@@ -79,15 +87,15 @@ impl Resend {
 
     async fn resend_one(&self, session: &Session) -> Result<Report> {
         let Self { group, topic, .. } = self;
-        let StoredMessage { broker_name, queue_id, offset, message, .. } =
-            self.find(session).await?;
+        let stored = self.find(session).await?;
+        let StoredMessage { queue_id, offset, .. } = stored;
+        let broker_name = stored.broker_name.clone();
 
         let resend = if topic.is_dead_letters() {
             ensure!(*topic == dead_letter_topic(group), "{topic} has no dead letters of {group}");
-            let letters = vec![DeadLetterPlace { broker_name: broker_name.clone(), offset }];
+            let letters = vec![DeadLetterPlace { broker_name, offset }];
             Kind::ResendDeadLetters(ResendDeadLetters { group: group.to_string(), letters })
         } else {
-            let broker_name = broker_name.clone();
             Kind::ResendMessage(ResendMessage { broker_name, queue_id, offset, ..self.request() })
         };
         let summary = self.flags.run_unasked(session, resend).await?;
@@ -98,18 +106,21 @@ impl Resend {
             ));
         }
 
-        let id =
-            message.and_then(|message| message.system_properties).unwrap_or_default().message_id;
+        let id = id_of(&stored);
         let line = if summary.is_plan() {
             format!("dry run: would resend message {id} to {group}")
         } else {
             format!("message {id} resent to {group}")
         };
-        let json = json!({
-            "group": group.as_str(), "topic": topic.as_str(), "id": id, "broker": broker_name,
-            "queue": queue_id, "offset": offset,
-        });
-        Ok(Report::new(json).line(line))
+        let output = Output::One {
+            group: group.as_str(),
+            topic: topic.as_str(),
+            id,
+            broker: &stored.broker_name,
+            queue: queue_id,
+            offset,
+        };
+        Ok(Report::new(output).line(line))
     }
 
     async fn resend_matches(&self, session: &Session) -> Result<Report> {
@@ -132,11 +143,13 @@ impl Resend {
         let summary = self.flags.run(session, resend, ask).await?;
 
         let verb = if summary.is_plan() { "dry run: would resend" } else { "resent" };
-        let json = json!({
-            "group": group.as_str(), "topic": topic.as_str(), "dry_run": summary.is_plan(),
-            "count": summary.count(Resent, group.as_str()),
-        });
-        let report = Report::new(json).line(format!("{verb} {}", in_words(&summary)));
+        let output = Output::Matches {
+            group: group.as_str(),
+            topic: topic.as_str(),
+            dry_run: summary.is_plan(),
+            count: summary.count(Resent, group.as_str()),
+        };
+        let report = Report::new(output).line(format!("{verb} {}", in_words(&summary)));
         Ok(operation::report_resent(&summary, report))
     }
 

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 use proto::{MessageGroup, Topic};
 use raftmq_client::{ClientConfig, Error, Message, Outcome, Producer};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     failure::Failure,
@@ -46,6 +46,14 @@ pub(crate) struct Send {
     delay_level: Option<u8>,
 }
 
+#[derive(Serialize)]
+struct Sent<'a> {
+    topic: &'a str,
+    message_id: &'a str,
+    offset: i64,
+    recall_handle: Option<&'a str>,
+}
+
 fn property(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
@@ -63,21 +71,19 @@ impl Send {
         let receipt = producer.send(self.message()).await.map_err(|error| failure(&error));
         producer.close().await;
         let receipt = receipt?;
+
+        let sent = Sent {
+            topic: topic.as_str(),
+            message_id: receipt.message_id(),
+            offset: receipt.offset(),
+            recall_handle: receipt.recall_handle(),
+        };
         let mut rows = Rows::new(["topic", "message id", "offset", "recall handle"]);
-        let handle = receipt.recall_handle().unwrap_or_default();
-        rows.push([
-            topic.to_string(),
-            receipt.message_id().to_owned(),
-            receipt.offset().to_string(),
-            handle.to_owned(),
-        ]);
-        let json = json!({
-            "topic": topic.as_str(),
-            "message_id": receipt.message_id(),
-            "offset": receipt.offset(),
-            "recall_handle": receipt.recall_handle(),
-        });
-        Ok(Report::new(json).rows(rows))
+        let handle = sent.recall_handle.unwrap_or_default();
+        rows.push(
+            [sent.topic, sent.message_id, &sent.offset.to_string(), handle].map(str::to_owned),
+        );
+        Ok(Report::new(sent).rows(rows))
     }
 
     fn message(self) -> Message {

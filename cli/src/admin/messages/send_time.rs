@@ -1,12 +1,15 @@
 //! checkMsgSendRT.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use clap::Args;
 use proto::Topic;
 use raftmq_client::{ClientConfig, Message, Producer};
-use serde_json::json;
+use serde::Serialize;
 
 use super::send_message::failure;
 use crate::{
@@ -27,6 +30,16 @@ pub(crate) struct Check {
     #[arg(short = 's', long = "size", default_value_t = 128)]
     #[arg(value_parser = body_size)]
     size: u64,
+}
+
+#[derive(Serialize)]
+struct Output<'a> {
+    topic: &'a str,
+    sent: usize,
+    failed: usize,
+    /// Each row of the table has a key here, such as `p99_ms`.
+    #[serde(flatten)]
+    latencies_ms: BTreeMap<String, f64>,
 }
 
 fn body_size(text: &str) -> Result<u64, String> {
@@ -56,6 +69,7 @@ impl Check {
         }
         bar.finish_and_clear();
         producer.close().await;
+
         let Some((first, rest)) = times.split_first() else {
             return Err(refused.swap_remove(0).into());
         };
@@ -68,23 +82,20 @@ impl Check {
             ("p99", quantile(&sorted, 99)),
             ("max", quantile(&sorted, 100)),
         ];
+
         let mut rows = Rows::new(["sends", "milliseconds"]);
-        let mut json = serde_json::Map::new();
+        let mut latencies_ms = BTreeMap::new();
         for (name, time) in latencies {
             let ms = time.as_secs_f64() * 1000.0;
             rows.push([name.to_owned(), format!("{ms:.3}")]);
-            json.insert(format!("{name}_ms"), json!(ms));
+            latencies_ms.insert(format!("{name}_ms"), ms);
         }
-        json.insert("topic".into(), json!(self.topic.as_str()));
-        json.insert("sent".into(), json!(times.len()));
-        json.insert("failed".into(), json!(refused.len()));
-        let report = Report::new(json.into()).rows(rows);
-        Ok(match refused.first() {
-            None => report,
-            Some(why) => {
-                report.failing(format!("{} sends failed, the first: {why}", refused.len()))
-            }
-        })
+
+        let failed = refused.len();
+        let output = Output { topic: self.topic.as_str(), sent: times.len(), failed, latencies_ms };
+        let report = Report::new(output).rows(rows);
+        let Some(why) = refused.first() else { return Ok(report) };
+        Ok(report.failing(format!("{failed} sends failed, the first: {why}")))
     }
 }
 

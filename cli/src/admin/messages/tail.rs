@@ -20,7 +20,7 @@ use proto::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{query, queue_merge::QueueMerge};
+use super::{query, queue_merge::QueueMerge, waiting::Waiting};
 use crate::{
     admin::{
         session::{Session, retry::with_retries},
@@ -106,7 +106,7 @@ impl Tail<'_> {
         let Last { held, ranges } = self.last(&self.queues().await?, count).await?;
         if let Some(messages) = held {
             let found = QueryMessagesResponse { messages, ..Default::default() };
-            return Ok(query::list(&found, self.shows_bodies, ""));
+            return Ok(query::list(&found, &Waiting::default(), self.shows_bodies, ""));
         }
 
         if !self.as_json {
@@ -191,11 +191,13 @@ impl Tail<'_> {
         let mut merge = QueueMerge::begin(self.session, &template, ranges).await?;
 
         let mut prefix = "";
-        while let Some(message) = merge.next_message().await? {
+        while let Some(stored) = merge.next_message().await? {
+            let message = query::Message::of(&stored);
             let line = if self.as_json {
-                query::message_json(&message).to_string()
+                // A `Value` sorts the keys, as in every report.
+                serde_json::to_value(message)?.to_string()
             } else {
-                query::row(&message, self.shows_bodies).map(|cell| escaped(&cell)).join("\t")
+                message.row(self.shows_bodies).map(|cell| escaped(&cell)).join("\t")
             };
             if !write_line(&format!("{prefix}{line}"))? {
                 return Ok(false);

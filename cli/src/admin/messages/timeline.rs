@@ -7,14 +7,14 @@ use proto::{
     admin::{QueryTracesRequest, QueryTracesResponse, TraceEvent},
     trace,
 };
-use serde_json::{Map, Value, json};
+use serde::Serialize;
 
+use super::fields::is_default;
 use crate::{
     admin::{
         session::Session,
         ui::time::{format_time, format_time_with_zone, heading},
     },
-    failure::Failure,
     output::{Report, Rows},
 };
 
@@ -29,6 +29,13 @@ pub(super) struct Timelines {
     failed: Vec<(String, String)>,
 }
 
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum Trace<'a> {
+    Found { topic: &'a str, traced: bool, may_have_gaps: bool, events: Vec<Event<'a>> },
+    Failed { topic: &'a str, error: &'a str },
+}
+
 impl Timelines {
     /// `selector` has the id or the key.
     pub(super) async fn read(
@@ -39,7 +46,7 @@ impl Timelines {
         let queries = stream::iter(topics).map(|topic| async move {
             let mut request = selector.clone();
             request.topic.clone_from(&topic);
-            (topic, query(session, request).await)
+            (topic, session.call(request).await)
         });
         let results: Vec<_> = queries.buffered(MAX_CONCURRENT_QUERIES).collect().await;
 
@@ -77,17 +84,17 @@ impl Timelines {
         self.found.iter().any(|(_, timeline)| timeline.is_traced && timeline.may_have_gaps)
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    pub(super) fn traces(&self) -> Vec<Trace<'_>> {
         let found = self.found.iter().map(|(topic, timeline)| {
             let events = if is_shown(timeline) { &timeline.events[..] } else { &[] };
-            json!({
-                "topic": topic,
-                "traced": timeline.is_traced,
-                "may_have_gaps": timeline.may_have_gaps,
-                "events": events.iter().map(event_json).collect::<Value>(),
-            })
+            Trace::Found {
+                topic,
+                traced: timeline.is_traced,
+                may_have_gaps: timeline.may_have_gaps,
+                events: events.iter().map(Event::of).collect(),
+            }
         });
-        let failed = self.failed.iter().map(|(topic, why)| json!({ "topic": topic, "error": why }));
+        let failed = self.failed.iter().map(|(topic, error)| Trace::Failed { topic, error });
 
         found.chain(failed).collect()
     }
@@ -113,13 +120,6 @@ impl Timelines {
         }
         report
     }
-}
-
-pub(super) async fn query(
-    session: &Session,
-    request: QueryTracesRequest,
-) -> Result<QueryTracesResponse, Failure> {
-    session.call(request).await
 }
 
 fn is_shown(timeline: &QueryTracesResponse) -> bool {
@@ -171,38 +171,56 @@ fn details(event: &TraceEvent, names_message: bool) -> String {
     parts.join(", ")
 }
 
-/// Omits the fields that do not apply to the event.
-fn event_json(event: &TraceEvent) -> Value {
-    let texts = [
-        ("event", event.kind().as_str_name()),
-        ("time", &format_time(event.time_ms)),
-        ("message_id", &event.message_id),
-        ("broker", &event.broker_name),
-        ("queue_topic", &event.queue_topic),
-        ("group", &event.group),
-        ("client", &event.client_id),
-        ("address", &event.address),
-        ("first_message_id", &event.first_message_id),
-        ("detail", &event.detail),
-    ];
-    let numbers = [
-        ("time_ms", event.time_ms),
-        ("attempt", event.attempt.into()),
-        ("due_ms", event.due_ms),
-        ("elapsed_ms", event.elapsed_ms),
-    ];
+#[derive(Serialize)]
+pub(super) struct Event<'a> {
+    event: &'static str,
+    time: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queue: Option<u32>,
+    #[serde(flatten, with = "EventFields")]
+    fields: &'a TraceEvent,
+}
 
-    let mut fields = Map::new();
-    for (name, text) in texts.into_iter().filter(|(_, text)| !text.is_empty()) {
-        fields.insert(name.to_owned(), text.into());
+impl<'a> Event<'a> {
+    fn of(fields: &'a TraceEvent) -> Self {
+        let queue = fields.offset.map(|_| fields.queue_id);
+        Self {
+            event: fields.kind().as_str_name(),
+            time: format_time(fields.time_ms),
+            queue,
+            fields,
+        }
     }
-    for (name, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
-        fields.insert(name.to_owned(), number.into());
-    }
-    if let Some(offset) = event.offset {
-        fields.insert("queue".to_owned(), event.queue_id.into());
-        fields.insert("offset".to_owned(), offset.into());
-    }
+}
 
-    fields.into()
+/// The fields that do not apply to an event are omitted.
+#[derive(Serialize)]
+#[serde(remote = "TraceEvent")]
+struct EventFields {
+    #[serde(skip_serializing_if = "is_default")]
+    time_ms: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    message_id: String,
+    #[serde(rename = "broker", skip_serializing_if = "is_default")]
+    broker_name: String,
+    #[serde(skip_serializing_if = "is_default")]
+    queue_topic: String,
+    #[serde(skip_serializing_if = "is_default")]
+    offset: Option<u64>,
+    #[serde(skip_serializing_if = "is_default")]
+    group: String,
+    #[serde(rename = "client", skip_serializing_if = "is_default")]
+    client_id: String,
+    #[serde(skip_serializing_if = "is_default")]
+    address: String,
+    #[serde(skip_serializing_if = "is_default")]
+    attempt: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    due_ms: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    elapsed_ms: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    first_message_id: String,
+    #[serde(skip_serializing_if = "is_default")]
+    detail: String,
 }

@@ -8,9 +8,12 @@ use proto::{
     BrokerName, Topic,
     admin::{ListTimersRequest, PendingMessage, ReadPendingRequest, Timer, TimerPlace},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::{pending, query::DEFAULT_LIMIT};
+use super::{
+    pending::{self, Excerpt},
+    query::DEFAULT_LIMIT,
+};
 use crate::{
     admin::{
         session::Session,
@@ -35,6 +38,34 @@ pub(crate) struct List {
     /// Maximum number of messages.
     #[arg(short = 'm', long = "maxNum", default_value_t = DEFAULT_LIMIT, value_parser = clap::value_parser!(u32).range(1..))]
     max: u32,
+}
+
+#[derive(Serialize)]
+struct Listing<'a> {
+    waiting: u64,
+    messages: Vec<Listed<'a>>,
+    truncated: bool,
+}
+
+#[derive(Serialize)]
+struct Listed<'a> {
+    broker: &'a str,
+    #[serde(flatten, with = "TimerFields")]
+    timer: &'a Timer,
+    #[serde(flatten)]
+    excerpt: Option<Excerpt>,
+}
+
+#[derive(Serialize)]
+#[serde(remote = "Timer")]
+struct TimerFields {
+    due_ms: u64,
+    sent_ms: u64,
+    #[serde(rename = "queue")]
+    queue_id: u32,
+    message_id: String,
+    message_bytes: u32,
+    recall_handle: String,
 }
 
 impl List {
@@ -113,9 +144,7 @@ fn report(waiting: u64, found: &[(BrokerName, Timer)], messages: &Messages, more
     let mut list = Vec::new();
     for (broker, timer) in found {
         let message = &messages[&(broker.clone(), timer.number)];
-        let mut json = as_json(broker, timer);
-        pending::add_to_json(message, &mut json);
-        list.push(json);
+        list.push(Listed { broker: broker.as_str(), timer, excerpt: Excerpt::of(message) });
         let [keys, body] = pending::cells(message);
         rows.push([
             format_time(timer.due_ms),
@@ -129,19 +158,9 @@ fn report(waiting: u64, found: &[(BrokerName, Timer)], messages: &Messages, more
             body,
         ]);
     }
-    let json = json!({ "waiting": waiting, "messages": list, "truncated": more });
-    let report = Report::new(json).line(format!("{waiting} delayed messages pending")).rows(rows);
-    if more { report.line("there are more; see -m") } else { report }
-}
 
-fn as_json(broker: &BrokerName, timer: &Timer) -> Value {
-    json!({
-        "due_ms": timer.due_ms,
-        "sent_ms": timer.sent_ms,
-        "broker": broker.as_str(),
-        "queue": timer.queue_id,
-        "message_id": timer.message_id,
-        "message_bytes": timer.message_bytes,
-        "recall_handle": timer.recall_handle,
-    })
+    let listing = Listing { waiting, messages: list, truncated: more };
+    let report =
+        Report::new(listing).line(format!("{waiting} delayed messages pending")).rows(rows);
+    if more { report.line("there are more; see -m") } else { report }
 }

@@ -5,9 +5,9 @@ use proto::admin::{
     TrackMessageRequest, TrackRetriesRequest, message_track::State, retry_track,
 };
 use proto::trace::{self, Passage};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::timeline;
+use super::fields::{id_of, is_default};
 use crate::{
     admin::{
         session::Session,
@@ -17,10 +17,19 @@ use crate::{
     output::Rows,
 };
 
+/// A number or a time is 0 where it does not apply.
+#[derive(Default, Serialize)]
 pub(super) struct Track {
+    group: String,
     state: &'static str,
-    /// 0 where a number or a time does not apply.
-    fields: MessageTrack,
+    #[serde(skip_serializing_if = "is_default")]
+    attempt: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    since_ms: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    due_ms: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    done_ms: u64,
 }
 
 pub(super) async fn read(
@@ -40,21 +49,17 @@ pub(super) async fn read(
     };
     let request = TrackMessageRequest { topic, broker_name, queue_id, offset };
     let found = session.call(request).await?;
-    let retries = session.partial(retries);
-    let retries = retries.await?;
+    let retries = session.partial(retries).await?;
     Failure::of(retries.error)?;
 
-    let mut request = QueryTracesRequest { topic: topic_name.to_owned(), ..Default::default() };
-    let system = stored.message.as_ref().and_then(|message| message.system_properties.as_ref());
-    request.message_id.extend(system.map(|system| system.message_id.as_str()));
-
     // The offsets alone do not tell how a consumer group has passed the message.
-    let mut timeline = None;
+    let mut timeline = QueryTracesResponse::default();
     if found.tracks.iter().any(is_passed) {
-        timeline = timeline::query(session, request).await.ok();
+        let mut request = QueryTracesRequest { topic: topic_name.to_owned(), ..Default::default() };
+        request.message_id = id_of(stored).to_owned();
+        timeline = session.call(request).await.unwrap_or_default();
     }
 
-    let timeline = timeline.unwrap_or_default();
     let track = |track| Track::new(track, &retries.tracks, &timeline);
     Ok(found.tracks.into_iter().map(track).collect())
 }
@@ -82,50 +87,41 @@ impl Track {
             if matches!(passage, Some(Passage::Skipped | Passage::Filtered)) {
                 track.done_ms = 0;
             }
-            return Self { state, fields: track };
+            let MessageTrack { group, attempt, since_ms, due_ms, done_ms, .. } = track;
+            return Self { group, state, attempt, since_ms, due_ms, done_ms };
         };
-        let mut fields =
-            MessageTrack { group: track.group, attempt: retry.attempts, ..Default::default() };
-        let is_pending = retry.state() == retry_track::State::Retrying;
-        *if is_pending { &mut fields.due_ms } else { &mut fields.done_ms } = retry.time_ms;
-        Self { state: retry.state().as_str_name(), fields }
-    }
 
-    pub(super) fn json(&self) -> Value {
-        let fields = &self.fields;
-        let mut json = json!({ "group": fields.group, "state": self.state });
-        let numbers = [
-            ("since_ms", fields.since_ms),
-            ("due_ms", fields.due_ms),
-            ("attempt", fields.attempt.into()),
-            ("done_ms", fields.done_ms),
-        ];
-        for (name, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
-            json[name] = number.into();
+        let state = retry.state().as_str_name();
+        let track = Self { group: track.group, state, attempt: retry.attempts, ..Self::default() };
+        if retry.state() == retry_track::State::Retrying {
+            Self { due_ms: retry.time_ms, ..track }
+        } else {
+            Self { done_ms: retry.time_ms, ..track }
         }
-        json
     }
 }
 
 pub(super) fn rows(tracks: &[Track]) -> Rows {
     let header = ["group", "state", "attempt", "since (UTC)", "due (UTC)", "done (UTC)"];
     let mut rows = Rows::new(header.map(heading));
-    for Track { state, fields } in tracks {
-        let attempt = if fields.attempt == 0 { "-".to_owned() } else { fields.attempt.to_string() };
-        let [since, due, done] = [fields.since_ms, fields.due_ms, fields.done_ms].map(format_time);
-        rows.push([fields.group.clone(), (*state).to_owned(), attempt, since, due, done]);
+    for track in tracks {
+        let attempt = if track.attempt == 0 { "-".to_owned() } else { track.attempt.to_string() };
+        let [since, due, done] = [track.since_ms, track.due_ms, track.done_ms].map(format_time);
+        rows.push([track.group.clone(), track.state.to_owned(), attempt, since, due, done]);
     }
     rows
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
     fn a_track_has_only_the_fields_that_apply() {
         let json = |track: &MessageTrack| {
-            Track::new(track.clone(), &[], &QueryTracesResponse::default()).json()
+            json!(Track::new(track.clone(), &[], &QueryTracesResponse::default()))
         };
         let mut track = MessageTrack { group: "g".into(), ..Default::default() };
         track.set_state(State::Consumed);

@@ -11,9 +11,9 @@ use proto::{
         Transaction,
     },
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::pending;
+use super::pending::{self, Excerpt};
 use crate::{
     admin::{session::Session, ui::confirmation::Confirmation},
     failure::Failure,
@@ -36,6 +36,34 @@ pub(crate) struct List {
     after: Option<String>,
 }
 
+#[derive(Serialize)]
+struct Listing<'a> {
+    transactions: Vec<Listed<'a>>,
+}
+
+#[derive(Serialize)]
+struct Listed<'a> {
+    #[serde(flatten, with = "TransactionFields")]
+    transaction: &'a Transaction,
+    broker: String,
+    state: &'static str,
+    #[serde(flatten)]
+    excerpt: Option<Excerpt>,
+}
+
+#[derive(Serialize)]
+#[serde(remote = "Transaction")]
+struct TransactionFields {
+    transaction_id: String,
+    topic: String,
+    message_id: String,
+    client_id: String,
+    born_ms: u64,
+    checks: u32,
+    next_check_ms: u64,
+    message_bytes: u64,
+}
+
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let request = ListTransactionsRequest {
@@ -46,6 +74,7 @@ impl List {
         };
         let transactions = list(session, request).await?;
         let messages = half_messages(session, &transactions).await;
+
         let mut rows = Rows::new([
             "transaction id",
             "broker",
@@ -57,9 +86,10 @@ impl List {
             "keys",
             "body",
         ]);
-        let mut json = Vec::new();
+        let mut listed = Vec::new();
         for one in &transactions {
             let message = &messages[&one.transaction_id];
+            let state = if one.parked { "parked" } else { "pending" };
             let [keys, body] = pending::cells(message);
             rows.push([
                 one.transaction_id.clone(),
@@ -68,15 +98,15 @@ impl List {
                 one.message_id.clone(),
                 one.born_ms.to_string(),
                 one.checks.to_string(),
-                state(one).to_owned(),
+                state.to_owned(),
                 keys,
                 body,
             ]);
-            let mut fields = as_json(one);
-            pending::add_to_json(message, &mut fields);
-            json.push(fields);
+            let excerpt = Excerpt::of(message);
+            listed.push(Listed { transaction: one, broker: broker(one), state, excerpt });
         }
-        let mut report = Report::new(json!({ "transactions": json })).rows(rows);
+
+        let mut report = Report::new(Listing { transactions: listed }).rows(rows);
         for page in transactions.chunk_by(|a, b| broker(a) == broker(b)) {
             if let Some(last) = page.last().filter(|_| page.len() >= LISTED) {
                 let id = &last.transaction_id;
@@ -121,25 +151,6 @@ fn broker(one: &Transaction) -> String {
     id.map(|id| id.broker.to_string()).unwrap_or_default()
 }
 
-fn state(one: &Transaction) -> &'static str {
-    if one.parked { "parked" } else { "pending" }
-}
-
-fn as_json(one: &Transaction) -> Value {
-    json!({
-        "transaction_id": one.transaction_id,
-        "broker": broker(one),
-        "topic": one.topic,
-        "message_id": one.message_id,
-        "client_id": one.client_id,
-        "born_ms": one.born_ms,
-        "checks": one.checks,
-        "next_check_ms": one.next_check_ms,
-        "state": state(one),
-        "message_bytes": one.message_bytes,
-    })
-}
-
 #[derive(Debug, Args)]
 pub(crate) struct Resolve {
     /// Transaction id, as txList shows it.
@@ -155,24 +166,30 @@ pub(crate) struct Resolve {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Resolved<'a> {
+    transaction_id: &'a str,
+    ended: &'static str,
+}
+
 impl Resolve {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         if self.commit == self.rollback {
             bail!("give --commit or --rollback");
         }
+
+        let id = &self.id;
         let content = self.describe(session).await.unwrap_or_default();
         if self.rollback {
-            let id = &self.id;
             self.confirmation
                 .get(&format!("permanently discard the message of transaction {id}{content}"))?;
         }
-        let transaction_id = self.id.clone();
         let commit = self.commit;
-        let request = ResolveTransactionRequest { transaction_id, commit };
-        session.call(request).await?;
+        session.call(ResolveTransactionRequest { transaction_id: id.clone(), commit }).await?;
+
         let ended = if commit { "committed" } else { "rolled back" };
-        let json = json!({ "transaction_id": self.id, "ended": ended });
-        Ok(Report::new(json).line(format!("{ended}: transaction {}{content}", self.id)))
+        let report = Report::new(Resolved { transaction_id: id, ended });
+        Ok(report.line(format!("{ended}: transaction {id}{content}")))
     }
 
     /// The topic, keys and body of the half message, if it is open and the user may read it.

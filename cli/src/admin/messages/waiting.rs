@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use proto::admin::query_messages_request::By;
 use raftmq_admin::{PendingMatch, find_pending, wording};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     admin::{session::Session, ui::time::format_time_with_zone},
@@ -15,45 +15,55 @@ use crate::{
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 
 /// The delayed and half messages that match, for a search that has found no stored one.
-#[derive(Default)]
-pub(super) struct Waiting(Vec<PendingMatch>);
+#[derive(Default, Serialize)]
+pub(super) struct Waiting {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pending: Vec<Match>,
+}
+
+#[derive(Serialize)]
+struct Match(#[serde(with = "MatchFields")] PendingMatch);
+
+#[derive(Serialize)]
+#[serde(remote = "PendingMatch", tag = "state", rename_all = "UPPERCASE")]
+enum MatchFields {
+    Delayed {
+        #[serde(rename = "id")]
+        message_id: String,
+        #[serde(rename = "broker")]
+        broker_name: String,
+        due_ms: u64,
+    },
+    Half {
+        #[serde(rename = "id")]
+        message_id: String,
+        transaction_id: String,
+    },
+}
 
 impl Waiting {
     pub(super) async fn find(session: &Session, topics: &[String], by: Option<By>) -> Self {
-        let mut all = Vec::new();
-        let Some(by) = by else { return Self(all) };
+        let Some(by) = by else { return Self::default() };
 
         let began = Instant::now();
+        let mut pending = Vec::new();
         for topic in topics {
-            if !all.is_empty() || began.elapsed() > SEARCH_TIME {
+            if !pending.is_empty() || began.elapsed() > SEARCH_TIME {
                 break;
             }
-            all.extend(Box::pin(find_pending(session, topic, &by)).await.matches);
+            let found = Box::pin(find_pending(session, topic, &by)).await;
+            pending.extend(found.matches.into_iter().map(Match));
         }
-        Self(all)
+        Self { pending }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.pending.is_empty()
     }
 
-    /// Adds nothing if it is empty.
     pub(super) fn add_to(&self, report: Report) -> Report {
-        if self.is_empty() {
-            return report;
-        }
-
-        let as_json = |found: &PendingMatch| match found {
-            PendingMatch::Delayed { message_id, broker_name, due_ms } => {
-                json!({ "id": message_id, "state": "DELAYED", "broker": broker_name, "due_ms": due_ms })
-            }
-            PendingMatch::Half { message_id, transaction_id } => {
-                json!({ "id": message_id, "state": "HALF", "transaction_id": transaction_id })
-            }
-        };
-        let report = report.field("pending", self.0.iter().map(as_json).collect());
-
-        let lines = self.0.iter().map(|found| wording::pending(found, format_time_with_zone));
-        lines.fold(report, |report, line| report.line(line.to_string()))
+        let line =
+            |Match(found): &Match| wording::pending(found, format_time_with_zone).to_string();
+        self.pending.iter().map(line).fold(report, Report::line)
     }
 }

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use proto::admin::Selection;
 use proto::{BrokerName, ConsumerGroup, Topic, admin::BrowseMessagesRequest, queues};
-use serde_json::json;
+use serde::Serialize;
 
 use super::{omitted, record::Record};
 use crate::{
@@ -58,8 +58,17 @@ pub(crate) struct Export {
     omit_pending: bool,
 }
 
-#[derive(Default)]
+#[derive(Serialize)]
+struct Output<'a> {
+    topic: &'a str,
+    file: &'a str,
+    #[serde(flatten)]
+    counts: Counts,
+}
+
+#[derive(Default, Serialize)]
 struct Counts {
+    #[serde(rename = "messages")]
     written: u64,
     /// The copies for one consumer group.
     left_out: u64,
@@ -82,15 +91,11 @@ impl Export {
         };
 
         let counts = self.write_file(session, &topic, path).await;
-        let Counts { written, left_out } =
-            counts.with_context(|| format!("export to {}", path.display()))?;
+        let file = &path.to_string_lossy();
+        let counts = counts.with_context(|| format!("export to {file}"))?;
 
-        let json = json!({
-            "topic": topic.as_str(), "messages": written, "left_out": left_out,
-            "file": path.to_string_lossy(),
-        });
-        Ok(Report::new(json)
-            .line(format!("{written} messages of {topic} written to {}", path.display())))
+        let line = format!("{} messages of {topic} written to {file}", counts.written);
+        Ok(Report::new(Output { topic: topic.as_str(), file, counts }).line(line))
     }
 
     async fn write_file(&self, session: &Session, topic: &Topic, path: &Path) -> Result<Counts> {

@@ -9,7 +9,7 @@ use proto::{
     Topic,
     admin::{ImportMessagesRequest, ImportMessagesResponse},
 };
-use serde_json::json;
+use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     admin::{
+        messages::fields::is_default,
         session::{Session, retry::with_retries},
         ui::{confirmation::Confirmation, progress},
     },
@@ -61,6 +62,17 @@ pub(crate) struct Import {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Output<'a> {
+    topic: &'a str,
+    dry_run: bool,
+    messages: u64,
+    existing: u64,
+    empty_lines: u64,
+    #[serde(flatten)]
+    outcome: &'a Outcome,
+}
+
 struct Counts {
     messages: u64,
     /// Those whose id the topic has.
@@ -71,10 +83,12 @@ struct Counts {
     batch_size: BatchSize,
 }
 
-#[derive(Default)]
+#[derive(Default, Serialize)]
 struct Outcome {
     stored: u64,
+    #[serde(skip_serializing_if = "is_default")]
     conflicts: u64,
+    #[serde(skip_serializing_if = "is_default")]
     conflict_lines: Vec<u64>,
 }
 
@@ -98,13 +112,11 @@ impl Outcome {
         if self.conflicts > lines.len() as u64 {
             lines.push("...".to_owned());
         }
-        let why = format!(
+        report.failing(format!(
             "{} not stored, because the topic knows their keys with other content: line {}",
             self.conflicts,
             lines.join(", ")
-        );
-        let report = report.field("conflicts", self.conflicts.into());
-        report.field("conflict_lines", json!(self.conflict_lines)).failing(why)
+        ))
     }
 }
 
@@ -124,15 +136,18 @@ impl Import {
                 "the messages of {topic} that are only in tiered storage were not compared with the file"
             ));
         }
+
         let what = if format == Format::Lines { "lines" } else { "messages" };
-        let mut json = json!({
-            "topic": topic.as_str(), "dry_run": self.dry_run, "messages": messages, "existing": known,
-            "empty_lines": empty_lines, "stored": 0,
-        });
+        let report = |outcome: &Outcome| {
+            let topic = topic.as_str();
+            let dry_run = self.dry_run;
+            Report::new(Output { topic, dry_run, messages, existing: known, empty_lines, outcome })
+        };
         if self.dry_run {
             let line = format!("dry run: {messages} {what}, of which {topic} has {known} already");
-            return Ok(Report::new(json).line(line));
+            return Ok(report(&Outcome::default()).line(line));
         }
+
         if known > 0 && !self.skip_existing {
             self.confirmation.get(&format!(
                 "{topic} already has {known} of these {messages} {what}, which --skipExisting leaves \
@@ -142,8 +157,8 @@ impl Import {
         // Without known ids, a message that the file repeats is stored as often as it stands there.
         let skip_known = self.skip_existing && known > 0;
         let outcome = self.store(session, &file, format, skip_known, batch_size).await?;
+
         let stored = outcome.stored;
-        json["stored"] = stored.into();
         let mut line = format!("{stored} {what} imported into {topic}");
         let skipped = if self.skip_existing { known } else { 0 };
         let repeats = messages.saturating_sub(skipped + stored + outcome.conflicts);
@@ -158,7 +173,7 @@ impl Import {
         if empty_lines > 0 && format == Format::Lines {
             line += &format!("; {empty_lines} empty lines skipped");
         }
-        Ok(outcome.report_conflicts(Report::new(json).line(line)))
+        Ok(outcome.report_conflicts(report(&outcome).line(line)))
     }
 
     /// Validates every message, here and at its leader.

@@ -2,7 +2,7 @@
 
 use proto::{
     BrokerName, Topic,
-    admin::{ListTimersRequest, ListTimersResponse, ListTransactionsRequest},
+    admin::{ListTimersRequest, ListTransactionsRequest},
 };
 
 use crate::{
@@ -21,10 +21,18 @@ pub(super) async fn check(
     topic: &Topic,
     broker: Option<&BrokerName>,
 ) -> Result<(), Failure> {
+    let request = ListTimersRequest {
+        topic: topic.to_string(),
+        broker_name: broker.map(BrokerName::to_string).unwrap_or_default(),
+        max: 1,
+        ..Default::default()
+    };
+
     let mut delayed = 0;
     let mut half = 0;
     let mut may_be_more = false;
-    for stretch in timers(session, topic, broker).await?.stretches {
+    // Each of the topic's broker groups has a stretch, even one without timers.
+    for stretch in session.call(request).await?.stretches {
         delayed += stretch.waiting;
 
         let request = ListTransactionsRequest {
@@ -54,20 +62,4 @@ pub(super) async fn check(
          with --omitPending",
         omitted.join(" and ")
     )))
-}
-
-/// Has a stretch for each of the topic's broker groups, even one without timers.
-async fn timers(
-    session: &Session,
-    topic: &Topic,
-    broker: Option<&BrokerName>,
-) -> Result<ListTimersResponse, Failure> {
-    let request = ListTimersRequest {
-        topic: topic.to_string(),
-        broker_name: broker.map(BrokerName::to_string).unwrap_or_default(),
-        max: 1,
-        ..Default::default()
-    };
-    let response = session.call(request).await?;
-    Ok(response)
 }

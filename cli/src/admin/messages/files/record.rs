@@ -12,11 +12,7 @@ use proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::admin::messages::body;
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
+use crate::admin::messages::{body, fields::is_default};
 
 /// The console's export of dead letters has the same keys.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
