@@ -1,7 +1,7 @@
 //! A missing or corrupt object: its skip, its text and its JSON.
 
-use proto::admin::{DamagedObject, SkipTierObjectRequest};
-use serde_json::{Value, json};
+use proto::admin::{DamagedObject, OffsetRange, SkipTierObjectRequest};
+use serde::{Serialize, Serializer};
 
 use crate::{admin::session::Session, failure::Failure, output::Report};
 
@@ -17,29 +17,50 @@ pub(super) async fn skip(
     Ok(response.object.unwrap_or_default())
 }
 
-pub(super) fn json(object: &DamagedObject) -> Value {
-    let ranges = object.ranges.iter().map(|range| {
-        json!({ "queue": range.queue_id, "first_offset": range.first_offset, "last_offset": range.last_offset })
-    });
-    json!({
-        "name": object.name,
-        "topic": object.topic,
-        "ranges": ranges.collect::<Value>(),
-        "problem": object.problem,
-        "skipped": object.skipped,
-        "local": object.is_local,
-        "unavailable": object.is_unavailable,
-    })
+#[derive(Serialize)]
+#[serde(remote = "DamagedObject")]
+pub(super) struct ObjectFields {
+    name: String,
+    topic: String,
+    #[serde(serialize_with = "serialize_ranges")]
+    ranges: Vec<OffsetRange>,
+    problem: String,
+    skipped: bool,
+    #[serde(rename = "local")]
+    is_local: bool,
+    #[serde(rename = "unavailable")]
+    is_unavailable: bool,
+}
+
+pub(super) fn serialize_all<S: Serializer>(
+    all: &[DamagedObject],
+    out: S,
+) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Object<'a>(#[serde(with = "ObjectFields")] &'a DamagedObject);
+
+    out.collect_seq(all.iter().map(Object))
+}
+
+fn serialize_ranges<S: Serializer>(ranges: &[OffsetRange], out: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Range {
+        queue: u32,
+        first_offset: u64,
+        last_offset: u64,
+    }
+
+    out.collect_seq(ranges.iter().map(|&OffsetRange { queue_id, first_offset, last_offset }| {
+        Range { queue: queue_id, first_offset, last_offset }
+    }))
 }
 
 pub(super) fn describe(report: Report, object: &DamagedObject) -> Report {
     let DamagedObject { name, topic, problem, .. } = object;
     let mut report = report.line(format!("object {name}: {problem}"));
-    for range in &object.ranges {
-        let queue = range.queue_id;
-        let first = range.first_offset;
-        let last = range.last_offset;
-        report = report.line(format!("  topic {topic}, queue {queue}, offsets {first} to {last}"));
+    for OffsetRange { queue_id, first_offset: first, last_offset: last } in &object.ranges {
+        report =
+            report.line(format!("  topic {topic}, queue {queue_id}, offsets {first} to {last}"));
     }
     report.line(match (object.skipped, object.is_local) {
         (true, _) => "  skipped: consumers pass over these messages",

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use proto::admin::AdoptTierObjectsRequest;
-use serde_json::json;
+use proto::admin::{AdoptTierObjectsRequest, DamagedObject};
+use serde::Serialize;
 
 use super::{damage, skip_missing};
 use crate::{
@@ -29,6 +29,13 @@ pub(crate) struct Skip {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Skipped<'a> {
+    broker: &'a str,
+    #[serde(with = "damage::ObjectFields")]
+    object: &'a DamagedObject,
+}
+
 impl Skip {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let broker = self.of.broker.to_string();
@@ -38,7 +45,7 @@ impl Skip {
         self.confirmation
             .get(&format!("let all consumers skip the unreadable messages of {name}"))?;
         let object = damage::skip(session, &broker, &name).await?;
-        let report = Report::new(json!({ "broker": broker, "object": damage::json(&object) }));
+        let report = Report::new(Skipped { broker: &broker, object: &object });
         Ok(damage::describe(report, &object))
     }
 }
@@ -51,6 +58,12 @@ pub(crate) struct Adopt {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Adopted<'a> {
+    broker: &'a str,
+    directories: &'a [String],
+}
+
 impl Adopt {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let broker = self.of.broker.to_string();
@@ -61,7 +74,7 @@ impl Adopt {
         let response = session.partial_long(request).await?;
         Failure::of(response.error)?;
         let directories = response.directories;
-        let report = Report::new(json!({ "broker": broker, "directories": directories }));
+        let report = Report::new(Adopted { broker: &broker, directories: &directories });
         Ok(report.line(if directories.is_empty() {
             format!("{broker} already owns all its objects")
         } else {

@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use clap::Args;
 use proto::Topic;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::{
     admin::{
@@ -47,34 +47,44 @@ impl Selection {
     }
 }
 
+/// The output of a command that reads several broker groups.
+#[derive(Serialize)]
+pub(super) struct Results<'a, T> {
+    pub(super) brokers: &'a [T],
+    pub(super) errors: &'a Errors,
+}
+
 /// The broker groups whose results are missing or incomplete.
-#[derive(Default)]
+#[derive(Default, Serialize)]
+#[serde(transparent)]
 pub(super) struct Errors {
-    by_broker: Vec<(String, String)>,
+    by_broker: Vec<BrokerError>,
+    #[serde(skip)]
     has_rejection: bool,
+}
+
+#[derive(Serialize)]
+struct BrokerError {
+    broker: String,
+    error: String,
 }
 
 impl Errors {
     pub(super) fn push(&mut self, broker: &str, failure: &Failure) {
         self.has_rejection |= matches!(failure, Failure::Rejected(_));
-        let why = failure.reason().to_owned();
-        self.by_broker.push((broker.to_owned(), why));
-    }
-
-    pub(super) fn json(&self) -> Value {
-        let errors = self.by_broker.iter();
-        errors.map(|(broker, error)| json!({ "broker": broker, "error": error })).collect()
+        let error = failure.reason().to_owned();
+        self.by_broker.push(BrokerError { broker: broker.to_owned(), error });
     }
 
     /// Lists the errors, and makes the command fail unless it does already.
     pub(super) fn add_to(&self, mut report: Report) -> Report {
-        for (broker, error) in &self.by_broker {
+        for BrokerError { broker, error } in &self.by_broker {
             report = report.line(format!("{broker}: error: {error}"));
         }
         if self.by_broker.is_empty() || report.failure().is_some() {
             return report;
         }
-        let brokers: Vec<&str> = self.by_broker.iter().map(|(broker, _)| &**broker).collect();
+        let brokers: Vec<&str> = self.by_broker.iter().map(|failed| &*failed.broker).collect();
         let why = format!("the result is incomplete for {}", brokers.join(", "));
         if self.has_rejection { report.failing(why) } else { report.not_done(why) }
     }

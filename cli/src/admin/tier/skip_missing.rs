@@ -5,23 +5,35 @@ use std::ops::RangeInclusive;
 
 use anyhow::Result;
 use futures::{StreamExt, stream};
-use proto::admin::{DamagedObject, VerifyTierRequest, VerifyTierResponse};
-use serde_json::{Value, json};
+use proto::admin::{DamagedObject, VerifyTierRequest};
+use serde::Serialize;
 
 use super::{
     damage::{self, skip},
     selection::Errors,
-    verify::verify,
+    verify::{Findings, verify},
 };
 use crate::{
     admin::{
         session::Session,
         ui::{confirmation::Confirmation, progress},
     },
+    failure::Failure,
     output::{Report, Rows},
 };
 
 const CONCURRENT_SKIPS: usize = 16;
+
+#[derive(Serialize)]
+struct Output<'a> {
+    broker: &'a str,
+    messages: u64,
+    #[serde(serialize_with = "damage::serialize_all")]
+    objects: &'a [DamagedObject],
+    #[serde(serialize_with = "damage::serialize_all")]
+    unavailable: &'a [DamagedObject],
+    errors: &'a Errors,
+}
 
 /// Offsets by topic and queue, ascending. Adjacent ranges are joined.
 struct Messages(BTreeMap<(String, u32), Vec<RangeInclusive<u64>>>);
@@ -70,9 +82,9 @@ pub(super) async fn run(
 ) -> Result<Report> {
     let request =
         VerifyTierRequest { broker_name: broker.to_owned(), quick: true, ..Default::default() };
-    let mut found = VerifyTierResponse::default();
+    let mut found = Findings::default();
     let counter = progress::counter("objects verified");
-    verify(session, request, &mut found, &counter).await?;
+    verify(session, request, &mut found, &counter).await.map_err(Failure::from)?;
     counter.finish_and_clear();
     let unavailable: Vec<_> =
         found.damaged.extract_if(.., |object| object.is_unavailable).collect();
@@ -104,18 +116,11 @@ pub(super) async fn run(
     failure.into_iter().for_each(|failure| errors.push(broker, &failure));
 
     let lost = Messages::of(&skipped);
-    let mut report = Report::new(json!({
-        "broker": broker,
-        "messages": lost.count(),
-        "objects": skipped.iter().map(damage::json).collect::<Value>(),
-        "unavailable": unavailable.iter().map(damage::json).collect::<Value>(),
-        "errors": errors.json(),
-    }));
-    report = report.line(format!(
-        "{broker}: gave up {} messages in {} objects",
-        lost.count(),
-        skipped.len()
-    ));
+    let messages = lost.count();
+    let output =
+        Output { broker, messages, objects: &skipped, unavailable: &unavailable, errors: &errors };
+    let line = format!("{broker}: gave up {messages} messages in {} objects", skipped.len());
+    let mut report = Report::new(output).line(line);
     if !skipped.is_empty() {
         report = report.rows(lost.rows());
     }

@@ -4,12 +4,12 @@ use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
 use indicatif::HumanBytes;
-use proto::admin::{TierStatusRequest, TierStatusResponse};
-use serde_json::{Value, json};
+use proto::admin::{DamagedObject, TierStatusRequest, TierStatusResponse, TopicTierStatus};
+use serde::{Serialize, Serializer};
 
 use super::{
     damage,
-    selection::{Errors, Selection},
+    selection::{Errors, Results, Selection},
 };
 use crate::{
     admin::{session::Session, topics::retention::in_words},
@@ -31,16 +31,13 @@ impl Status {
         let mut errors = Errors::default();
         for (broker, result) in brokers.iter().zip(results) {
             match result {
-                Ok(status) => all.push((broker, status)),
+                Ok(status) => all.push(BrokerStatus { broker, status }),
                 Err(failure) => errors.push(broker, &failure),
             }
         }
-        let json: Value = all.iter().map(|(broker, status)| to_json(broker, status)).collect();
-        let mut report = Report::new(json!({ "brokers": json, "errors": errors.json() }));
-        for (broker, status) in &all {
-            report = describe(report, broker, status);
-        }
-        Ok(errors.add_to(report))
+
+        let report = Report::new(Results { brokers: &all, errors: &errors });
+        Ok(errors.add_to(all.iter().fold(report, describe)))
     }
 
     async fn read(&self, session: &Session, broker: &str) -> Result<TierStatusResponse, Failure> {
@@ -52,35 +49,51 @@ impl Status {
     }
 }
 
-fn to_json(broker: &str, status: &TierStatusResponse) -> Value {
-    let topics = status.topics.iter().map(|topic| {
-        json!({
-            "topic": topic.topic,
-            "uploads": topic.uploads,
-            "local_time_ms": topic.local_time_ms,
-            "local_bytes": topic.local_bytes,
-            "objects": topic.objects,
-            "tiered_bytes": topic.tiered_bytes,
-            "offloaded_messages": topic.offloaded_messages,
-            "offloaded_bytes": topic.offloaded_bytes,
-            "pending_messages": topic.pending_messages,
-            "upload_lag_ms": topic.upload_lag_ms,
-        })
-    });
-    json!({
-        "broker": broker,
-        "url": status.url,
-        "local_time_ms": status.local_time_ms,
-        "problem": status.problem,
-        "topics": topics.collect::<Value>(),
-        "dropped_objects": status.dropped_objects,
-        "readers": status.readers,
-        "has_inherited_objects": status.has_inherited_objects,
-        "damaged": status.damaged.iter().map(damage::json).collect::<Value>(),
-    })
+#[derive(Serialize)]
+struct BrokerStatus<'a> {
+    broker: &'a str,
+    #[serde(flatten, with = "StatusFields")]
+    status: TierStatusResponse,
 }
 
-fn describe(report: Report, broker: &str, status: &TierStatusResponse) -> Report {
+#[derive(Serialize)]
+#[serde(remote = "TierStatusResponse")]
+struct StatusFields {
+    url: String,
+    local_time_ms: u64,
+    problem: String,
+    #[serde(serialize_with = "serialize_topics")]
+    topics: Vec<TopicTierStatus>,
+    dropped_objects: u64,
+    readers: Vec<String>,
+    has_inherited_objects: bool,
+    #[serde(serialize_with = "damage::serialize_all")]
+    damaged: Vec<DamagedObject>,
+}
+
+#[derive(Serialize)]
+#[serde(remote = "TopicTierStatus")]
+struct TopicFields {
+    topic: String,
+    uploads: bool,
+    local_time_ms: u64,
+    local_bytes: u64,
+    objects: u64,
+    tiered_bytes: u64,
+    offloaded_messages: u64,
+    offloaded_bytes: u64,
+    pending_messages: u64,
+    upload_lag_ms: u64,
+}
+
+fn serialize_topics<S: Serializer>(topics: &[TopicTierStatus], out: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Topic<'a>(#[serde(with = "TopicFields")] &'a TopicTierStatus);
+
+    out.collect_seq(topics.iter().map(Topic))
+}
+
+fn describe(report: Report, BrokerStatus { broker, status }: &BrokerStatus<'_>) -> Report {
     let mut report = report.line(match status.url.as_str() {
         "" => format!("{broker}: tiered storage is off; its leader has no tier.url"),
         url => {

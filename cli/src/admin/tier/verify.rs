@@ -5,12 +5,12 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use indicatif::{HumanBytes, ProgressBar};
-use proto::admin::{VerifyTierRequest, VerifyTierResponse, error::Cause};
-use serde_json::{Value, json};
+use proto::admin::{DamagedObject, VerifyTierRequest, error::Cause};
+use serde::Serialize;
 
 use super::{
     damage,
-    selection::{Errors, Selection},
+    selection::{Errors, Results, Selection},
 };
 use crate::{
     admin::{session::Session, ui::progress},
@@ -30,56 +30,59 @@ pub(crate) struct Verify {
     quick: bool,
 }
 
+/// The sum of the pages that one broker group has verified.
+#[derive(Default, Serialize)]
+pub(super) struct Findings {
+    broker: String,
+    complete: bool,
+    objects: u64,
+    bytes: u64,
+    messages: u64,
+    #[serde(serialize_with = "damage::serialize_all")]
+    pub(super) damaged: Vec<DamagedObject>,
+}
+
 impl Verify {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let brokers = self.selection.brokers(session).await?;
         let mut rows = Rows::new(["broker", "objects", "size", "messages", "missing or corrupt"]);
-        let mut json = Vec::new();
-        let mut damaged = Vec::new();
+        let mut totals = Vec::new();
         let mut errors = Errors::default();
         let counter = progress::counter("objects verified");
         for broker in brokers {
-            let mut total = VerifyTierResponse::default();
+            let mut total = Findings { broker: broker.clone(), ..Default::default() };
             let request = VerifyTierRequest {
                 broker_name: broker.clone(),
                 topic: self.selection.topic(),
                 quick: self.quick,
                 ..Default::default()
             };
-            let result = verify(session, request, &mut total, &counter).await;
-            json.push(json!({
-                "broker": broker,
-                "complete": result.is_ok(),
-                "objects": total.objects,
-                "bytes": total.bytes,
-                "messages": total.messages,
-                "damaged": total.damaged.iter().map(damage::json).collect::<Value>(),
-            }));
+            if let Err(caused) = verify(session, request, &mut total, &counter).await {
+                errors.push(&broker, &Failure::from(caused));
+            }
+
             let unavailable = total.damaged.iter().filter(|object| object.is_unavailable).count();
-            let note = if result.is_ok() && unavailable == 0 { "" } else { " (incomplete)" };
+            let note = if total.complete && unavailable == 0 { "" } else { " (incomplete)" };
             rows.push([
-                broker.clone(),
+                broker,
                 total.objects.to_string(),
                 HumanBytes(total.bytes).to_string(),
                 total.messages.to_string(),
                 format!("{}{note}", total.damaged.len() - unavailable),
             ]);
-            damaged.extend(total.damaged);
-            if let Err(failure) = result {
-                errors.push(&broker, &failure);
-            }
+            totals.push(total);
         }
         counter.finish_and_clear();
-        let report = Report::new(json!({ "brokers": json, "errors": errors.json() })).rows(rows);
-        let report = damaged.iter().fold(report, damage::describe);
-        let unavailable = damaged.iter().filter(|object| object.is_unavailable).count();
-        Ok(errors.add_to(
-            match damaged.iter().filter(|object| !object.skipped).count() - unavailable {
-                0 if unavailable == 0 => report,
-                0 => report.not_done(format!("objects that the store refuses: {unavailable}")),
-                count => report.failing(format!("missing or corrupt objects: {count}")),
-            },
-        ))
+
+        let damaged = || totals.iter().flat_map(|total| &total.damaged);
+        let report = Report::new(Results { brokers: &totals, errors: &errors }).rows(rows);
+        let report = damaged().fold(report, damage::describe);
+        let unavailable = damaged().filter(|object| object.is_unavailable).count();
+        Ok(errors.add_to(match damaged().filter(|object| !object.skipped).count() - unavailable {
+            0 if unavailable == 0 => report,
+            0 => report.not_done(format!("objects that the store refuses: {unavailable}")),
+            count => report.failing(format!("missing or corrupt objects: {count}")),
+        }))
     }
 }
 
@@ -88,9 +91,9 @@ impl Verify {
 pub(crate) async fn first_findings(session: &Session, broker: &str) -> Vec<String> {
     let request =
         VerifyTierRequest { broker_name: broker.to_owned(), quick: true, ..Default::default() };
-    let mut total = VerifyTierResponse::default();
+    let mut total = Findings::default();
     let hidden = ProgressBar::hidden();
-    let verifying = verify_with_cause(session, request, &mut total, &hidden);
+    let verifying = verify(session, request, &mut total, &hidden);
     let result = tokio::time::timeout(FIRST_FINDINGS_TIME, verifying).await;
     let found = total
         .damaged
@@ -115,17 +118,8 @@ pub(crate) async fn first_findings(session: &Session, broker: &str) -> Vec<Strin
 /// Adds each page to `total`, so that an error loses no finding.
 pub(super) async fn verify(
     session: &Session,
-    request: VerifyTierRequest,
-    total: &mut VerifyTierResponse,
-    counter: &ProgressBar,
-) -> Result<(), Failure> {
-    Ok(verify_with_cause(session, request, total, counter).await?)
-}
-
-async fn verify_with_cause(
-    session: &Session,
     mut request: VerifyTierRequest,
-    total: &mut VerifyTierResponse,
+    total: &mut Findings,
     counter: &ProgressBar,
 ) -> Result<(), CausedFailure> {
     loop {
@@ -137,6 +131,7 @@ async fn verify_with_cause(
         total.messages += page.messages;
         total.damaged.extend(page.damaged);
         if page.next.is_empty() {
+            total.complete = true;
             return Ok(());
         }
         request.cursor = page.next;
