@@ -7,10 +7,12 @@ use proto::{
     admin::{AddSubscriptionsRequest, Subscription},
     queues::SUBSCRIPTIONS_PER_REQUEST,
 };
-use serde_json::json;
+use serde::Serialize;
+use serde_json::Value;
 
 use super::{
     raftmq::recording,
+    rocketmq::broker::TopicConfig,
     topic::{Access, Topic},
 };
 use crate::{
@@ -22,6 +24,15 @@ use crate::{
     failure::Failure,
     terminal,
 };
+
+/// One topic's part of the file that RocketMQ's exportMetadata writes.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Export<'a> {
+    topic_config_table: BTreeMap<&'a str, TopicConfig>,
+    subscription_group_table: BTreeMap<&'a str, &'a Value>,
+    forbidden_table: BTreeMap<&'a str, &'a Value>,
+}
 
 impl Topic<'_> {
     /// As in an export of the cluster: queue counts are sums over its brokers.
@@ -36,19 +47,20 @@ impl Topic<'_> {
             all
         });
         let merged = merged.context("no RocketMQ broker has the topic")?;
-        let mut file = json!({ "topicConfigTable": { self.name: merged } });
-        for table in ["subscriptionGroupTable", "forbiddenTable"] {
-            for group in &groups {
-                if let Some(entry) = self
-                    .sources
-                    .iter()
-                    .find_map(|source| source.broker.groups[table].get(&group.name))
-                {
-                    file[table][&group.name] = entry.clone();
-                }
-            }
-        }
-        Metadata::of_rocketmq(&file.to_string())
+
+        let entries = |table: &str| {
+            let found = groups.iter().filter_map(|group| {
+                let mut tables = self.sources.iter().map(|source| &source.broker.groups[table]);
+                Some((group.name.as_str(), tables.find_map(|table| table.get(&group.name))?))
+            });
+            found.collect()
+        };
+        let export = Export {
+            topic_config_table: BTreeMap::from([(self.name, merged)]),
+            subscription_group_table: entries("subscriptionGroupTable"),
+            forbidden_table: entries("forbiddenTable"),
+        };
+        Metadata::of_rocketmq(&serde_json::to_string(&export)?)
     }
 
     /// Creates the topic together with its record, so that no route ever has it as writable.
@@ -100,12 +112,8 @@ impl Topic<'_> {
         let is_known = |name: &str| {
             self.hosts.iter().all(|host| host.subscriptions.iter().any(|known| known.group == name))
         };
-        Ok(self
-            .old
-            .groups_of(self.name)
-            .await?
-            .iter()
-            .any(|group| !group.broadcasts() && !is_known(&group.name)))
+        let groups = self.old.groups_of(self.name).await?;
+        Ok(groups.iter().any(|group| !group.broadcasts() && !is_known(&group.name)))
     }
 
     /// Imports the consumer groups, and makes each start at the topic's first message here,
@@ -129,8 +137,7 @@ impl Topic<'_> {
                     broker_name: host.broker_name.clone(),
                     subscriptions: chunk.to_vec(),
                 };
-                let add = session.partial(request);
-                Failure::of(add.await?.error)?;
+                Failure::of(session.partial(request).await?.error)?;
             }
         }
         Ok(())

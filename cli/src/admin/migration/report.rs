@@ -6,7 +6,7 @@ use std::{
 };
 
 use proto::{admin::TopicMove, text::escaped};
-use serde_json::json;
+use serde::Serialize;
 
 use super::check::Finding;
 use crate::output::{Report, Rows};
@@ -58,6 +58,22 @@ pub(super) struct Status {
     pub(super) is_complete: bool,
 }
 
+#[derive(Serialize)]
+struct Output<'a> {
+    topics: Vec<ListedTopic<'a>>,
+    findings: &'a BTreeSet<Finding>,
+    complete: bool,
+}
+
+#[derive(Serialize)]
+struct ListedTopic<'a> {
+    topic: &'a str,
+    stage: String,
+    ordered: bool,
+    waiting_for: &'a [String],
+    hold_expired: bool,
+}
+
 impl Status {
     pub(super) fn print_progress(&self) {
         let waiting = self.topics.iter().filter(|(_, topic)| !topic.waits.is_empty());
@@ -101,31 +117,23 @@ impl Status {
         let mut topics = Vec::new();
         for (name, topic) in &self.topics {
             let stage = topic.stage_name();
-            let waits = &topic.waits;
+            let waiting_for = &topic.waits;
             let TopicMove { ordered, hold_expired, .. } = topic.record;
-            topics.push(json!({
-                "topic": name, "stage": stage, "ordered": ordered, "waiting_for": waits,
-                "hold_expired": hold_expired,
-            }));
-            rows.push([
-                name.clone(),
-                stage,
-                ordered.to_string(),
-                waits.first().cloned().unwrap_or_default(),
-            ]);
-            for wait in waits.iter().skip(1) {
+
+            let first_wait = waiting_for.first().cloned().unwrap_or_default();
+            rows.push([name.clone(), stage.clone(), ordered.to_string(), first_wait]);
+            for wait in waiting_for.iter().skip(1) {
                 rows.push([String::new(), String::new(), String::new(), wait.clone()]);
             }
+            topics.push(ListedTopic { topic: name, stage, ordered, waiting_for, hold_expired });
         }
-        let mut report = Report::new(
-            json!({ "topics": topics, "findings": self.findings, "complete": self.is_complete }),
-        );
+
+        let output = Output { topics, findings: &self.findings, complete: self.is_complete };
+        let mut report = Report::new(output);
         for Finding { blocks, kind, topic, text } in &self.findings {
             let topic = topic.as_ref().map(|topic| format!("{topic}: ")).unwrap_or_default();
-            report = report.line(format!(
-                "{} ({kind}): {topic}{text}",
-                if *blocks { "blocker" } else { "note" }
-            ));
+            let severity = if *blocks { "blocker" } else { "note" };
+            report = report.line(format!("{severity} ({kind}): {topic}{text}"));
         }
         report = if self.topics.is_empty() {
             report.line("no topic is being moved")

@@ -11,7 +11,7 @@ use proto::{
     },
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::sleep;
 
 use super::topic::{Access, Side, Topic};
@@ -45,6 +45,12 @@ struct QueueData {
     perm: u32,
     #[serde(default)]
     topic_sys_flag: i32,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Registration<'a> {
+    queue_datas: &'a [QueueData],
 }
 
 impl Route {
@@ -140,7 +146,7 @@ impl Topic<'_> {
             topic_sys_flag: 0,
         }));
         let client = self.old.client;
-        let body = json!({ "queueDatas": queues }).to_string();
+        let body = serde_json::to_string(&Registration { queue_datas: &queues })?;
         let request = |code| Frame::new(code).with("topic", self.name);
         sleep(REDIRECT_DELAY).await;
         for address in &client.name_servers {

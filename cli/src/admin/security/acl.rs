@@ -6,7 +6,7 @@ use proto::{
     acl::{self, InvalidAcl, Pattern},
     users::{Account, Policies, Policy, Resources, change_user_request::Change},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::users::{Target, user_name};
 use crate::{
@@ -116,12 +116,18 @@ impl Delete {
     }
 }
 
+#[derive(Serialize)]
+struct Done<'a> {
+    done: &'a str,
+    subject: String,
+}
+
 fn done(name: &str, outcome: &str) -> Report {
     let text = match outcome {
         "absent" => format!("User:{name} has no such policy"),
         _ => format!("policies of User:{name} {outcome}"),
     };
-    Report::new(json!({ "done": outcome, "subject": format!("User:{name}") })).line(text)
+    Report::new(Done { done: outcome, subject: format!("User:{name}") }).line(text)
 }
 
 #[derive(Debug, Args)]
@@ -164,30 +170,40 @@ impl List {
 }
 
 fn report(users: &[(String, Account)]) -> Report {
-    let (json, rows) = listing(users);
-    Report::new(json!({ "policies": json })).rows(rows)
+    let (listing, rows) = listing(users);
+    Report::new(listing).rows(rows)
 }
 
-/// The policies of these users, as JSON and as a table.
-pub(crate) fn listing(users: &[(String, Account)]) -> (Vec<Value>, Rows) {
+#[derive(Serialize)]
+pub(super) struct Listing<'a> {
+    policies: Vec<Listed<'a>>,
+}
+
+#[derive(Serialize)]
+struct Listed<'a> {
+    subject: String,
+    resource: &'a str,
+    actions: &'a [String],
+    source_ips: &'a [String],
+    decision: &'static str,
+}
+
+/// The policies of these users, for the JSON and as a table.
+pub(super) fn listing(users: &[(String, Account)]) -> (Listing<'_>, Rows) {
     let mut rows = Rows::new(["subject", "resource", "actions", "source addresses", "decision"]);
-    let mut json = Vec::new();
+    let mut policies = Vec::new();
     for (name, account) in users {
         for Policy { resource, actions, source_ips, deny } in &account.policies {
             let subject = format!("User:{name}");
             let decision = if *deny { "Deny" } else { "Allow" };
-            json.push(json!({
-                "subject": subject,
-                "resource": resource,
-                "actions": actions,
-                "source_ips": source_ips,
-                "decision": decision,
-            }));
             let sources = if source_ips.is_empty() { "any".into() } else { source_ips.join(",") };
-            rows.push([subject, resource.clone(), actions.join(","), sources, decision.into()]);
+            rows.push(
+                [&subject, resource, &actions.join(","), &sources, decision].map(str::to_owned),
+            );
+            policies.push(Listed { subject, resource, actions, source_ips, decision });
         }
     }
-    (json, rows)
+    (Listing { policies }, rows)
 }
 
 #[cfg(test)]

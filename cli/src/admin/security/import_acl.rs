@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::Args;
 use proto::users::change_user_request::Change;
-use serde_json::json;
+use serde::Serialize;
 
 use super::{
     acl,
     plain_acl::PlainAcl,
-    users::{self, Target},
+    users::{self, Target, User},
 };
 use crate::{
     admin::{session::Session, ui::progress},
@@ -68,19 +68,30 @@ impl Import {
     }
 }
 
+#[derive(Serialize)]
+struct Output<'a> {
+    dry_run: bool,
+    changed: usize,
+    users: &'a [User<'a>],
+    #[serde(flatten)]
+    policies: acl::Listing<'a>,
+    not_imported: &'a [String],
+}
+
 /// `changed` is `None` for a dry run.
 fn report(file: &PlainAcl, changed: Option<usize>) -> Report {
     let (policies, rows) = acl::listing(&file.users);
     let total = file.users.len();
-    let accounts = file.users.iter().map(|(name, account)| users::as_json(name, account));
-    let report = Report::new(json!({
-        "dry_run": changed.is_none(),
-        "changed": changed.unwrap_or(0),
-        "users": accounts.collect::<Vec<_>>(),
-        "policies": policies,
-        "not_imported": file.not_imported,
-    }));
-    let report = report.rows(users::rows(&file.users)).line("").rows(rows);
+    let users: Vec<_> = file.users.iter().map(User::of).collect();
+    let report = Report::new(Output {
+        dry_run: changed.is_none(),
+        changed: changed.unwrap_or(0),
+        users: &users,
+        policies,
+        not_imported: &file.not_imported,
+    });
+
+    let report = report.rows(users::rows(&users)).line("").rows(rows);
     let notes = file.not_imported.iter().map(|note| format!("not imported: {note}"));
     notes.fold(report, Report::line).line(match changed {
         Some(changed) => format!("{total} accounts imported, {changed} of them new or changed"),

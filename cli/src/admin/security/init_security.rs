@@ -10,7 +10,8 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
 use rand::distr::{Alphanumeric, SampleString};
-use serde_json::json;
+use serde::Serialize;
+use serde_json::Value;
 
 use super::certificates::{self, Authority, Issued};
 use crate::output::Report;
@@ -38,12 +39,19 @@ pub(crate) struct Init {
     validity: Validity,
 }
 
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Written {
+    Cluster { files: Vec<String>, expires: String, user: &'static str, settings: String },
+    Certificate { files: Vec<String>, expires: String },
+}
+
 impl Init {
     pub(crate) fn run(self) -> Result<Report> {
         let (authority, ca) = Authority::generate()?;
         let node = authority.issue("node", &self.hosts, self.validity.days)?;
         let client = authority.issue("client", &[], self.validity.days)?;
-        let expires = node.expires;
+        let expires = node.expires.to_string();
         let secret = || Alphanumeric.sample_string(&mut rand::rng(), SECRET_CHARS);
         let admin = format!("accessKey: {FIRST_USER}\nsecretKey: {}\n", secret());
         let mut files = vec![
@@ -57,7 +65,7 @@ impl Init {
         let written = write_new(&dir, &files)?;
 
         // A JSON string is a TOML string.
-        let path = |name| json!(dir.join(name).to_string_lossy());
+        let path = |name| Value::from(dir.join(name).to_string_lossy());
         let settings = format!(
             "[auth]\nmode = \"enforce\"\nsecret_file = {}\ninitial_user_file = {} # brokers only\n\n\
              [tls]\nmode = \"required\"\ncertificate_file = {}\nkey_file = {}\nca_file = {}\n",
@@ -80,13 +88,8 @@ impl Init {
             path("admin.yml"),
             path("ca.pem"),
         );
-        let json = json!({
-            "files": written,
-            "user": FIRST_USER,
-            "expires": expires.to_string(),
-            "settings": settings,
-        });
-        Ok(Report::new(json).document(&text))
+        let output = Written::Cluster { files: written, expires, user: FIRST_USER, settings };
+        Ok(Report::new(output).document(&text))
     }
 }
 
@@ -124,7 +127,7 @@ impl Issue {
         let expires = issued.expires.to_string();
         let written = write_new(&self.dir, &pair(&self.name, issued))?;
         let text = format!("wrote {}; the certificate expires on {expires}", written.join(" and "));
-        Ok(Report::new(json!({ "files": written, "expires": expires })).line(text))
+        Ok(Report::new(Written::Certificate { files: written, expires }).line(text))
     }
 }
 

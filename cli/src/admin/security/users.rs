@@ -12,7 +12,7 @@ use proto::{
     },
 };
 use raftmq_admin::MAX_RESPONSE_BYTES;
-use serde_json::{Value, json};
+use serde::Serialize;
 use tonic::{Code, Response, transport::Channel};
 
 use crate::{
@@ -248,9 +248,15 @@ impl Delete {
     }
 }
 
+#[derive(Serialize)]
+struct Done<'a> {
+    done: &'a str,
+    user: &'a str,
+}
+
 fn done(name: &str, outcome: &str) -> Report {
     let text = if outcome == "absent" { "does not exist" } else { outcome };
-    Report::new(json!({ "done": outcome, "user": name })).line(format!("user {name} {text}"))
+    Report::new(Done { done: outcome, user: name }).line(format!("user {name} {text}"))
 }
 
 #[derive(Debug, Args)]
@@ -262,11 +268,16 @@ pub(crate) struct Get {
     name: String,
 }
 
+#[derive(Serialize)]
+struct Shown<'a> {
+    user: User<'a>,
+}
+
 impl Get {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let (name, account) = self.target.users(session).await?.get(&self.name).await?;
-        let report = Report::new(json!({ "user": as_json(&name, &account) }));
-        Ok(report.rows(rows(&[(name, account)])))
+        let account = self.target.users(session).await?.get(&self.name).await?;
+        let user = User::of(&account);
+        Ok(Report::new(Shown { user }).rows(rows(&[user])))
     }
 }
 
@@ -279,32 +290,43 @@ pub(crate) struct List {
     filter: Option<String>,
 }
 
+#[derive(Serialize)]
+struct Listing<'a> {
+    users: &'a [User<'a>],
+}
+
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let mut users = self.target.users(session).await?.list("").await?;
         users.retain(|(name, _)| name.contains(self.filter.as_deref().unwrap_or_default()));
-        let json: Vec<_> = users.iter().map(|(name, account)| as_json(name, account)).collect();
-        Ok(Report::new(json!({ "users": json })).rows(rows(&users)))
+        let users: Vec<_> = users.iter().map(User::of).collect();
+        Ok(Report::new(Listing { users: &users }).rows(rows(&users)))
     }
 }
 
-/// Type and status in RocketMQ's spelling.
-fn describe(account: &Account) -> (&'static str, &'static str) {
-    let user_type = if account.super_user { "Super" } else { "Normal" };
-    (user_type, if account.disabled { "disable" } else { "enable" })
+/// The type and the status have RocketMQ's spelling.
+#[derive(Clone, Copy, Serialize)]
+pub(super) struct User<'a> {
+    name: &'a str,
+    r#type: &'static str,
+    status: &'static str,
+    policies: usize,
 }
 
-pub(crate) fn as_json(name: &str, account: &Account) -> Value {
-    let (user_type, status) = describe(account);
-    json!({ "name": name, "type": user_type, "status": status, "policies": account.policies.len() })
+impl<'a> User<'a> {
+    pub(super) fn of((name, account): &'a (String, Account)) -> Self {
+        let r#type = if account.super_user { "Super" } else { "Normal" };
+        let status = if account.disabled { "disable" } else { "enable" };
+        Self { name, r#type, status, policies: account.policies.len() }
+    }
 }
 
-pub(crate) fn rows(users: &[(String, Account)]) -> Rows {
+pub(super) fn rows(users: &[User<'_>]) -> Rows {
     let mut rows = Rows::new(["user", "type", "status", "policies"]);
-    for (name, account) in users {
-        let (user_type, status) = describe(account);
-        let policies = account.policies.len().to_string();
-        rows.push([name.clone(), user_type.to_owned(), status.to_owned(), policies]);
+    for user in users {
+        rows.push(
+            [user.name, user.r#type, user.status, &user.policies.to_string()].map(str::to_owned),
+        );
     }
     rows
 }

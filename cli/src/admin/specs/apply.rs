@@ -11,7 +11,7 @@ use proto::{
     admin::{LimitedKind, change_request::Change},
     text::escaped,
 };
-use serde_json::json;
+use serde::Serialize;
 
 use super::{
     file::Wanted,
@@ -72,6 +72,14 @@ pub(crate) struct Apply {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Output<'a, L> {
+    dry_run: bool,
+    changes: &'a [Drift],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    leftovers: Vec<L>,
+}
+
 /// Also takes a policy's form of a prefix, `shop-*`.
 fn prefix(text: &str) -> Result<String> {
     let prefix = text.strip_suffix('*').unwrap_or(text);
@@ -100,12 +108,12 @@ impl Apply {
         let count = |action| drifts.iter().filter(|drift| drift.action == action).count();
         let [created, updated, deleted] =
             [Action::Create, Action::Update, Action::Delete].map(count);
-        let changes: Vec<_> = drifts.iter().map(Drift::json).collect();
-        let mut report = Report::new(json!({ "dry_run": self.dry_run, "changes": changes }));
-        if !leftovers.is_empty() {
-            report = report.field("leftovers", leftovers.iter().map(Leftover::json).collect());
-            report = leftovers.iter().map(Leftover::line).fold(report, Report::line);
-        }
+        let report = Report::new(Output {
+            dry_run: self.dry_run,
+            changes: &drifts,
+            leftovers: leftovers.iter().map(Leftover::json).collect(),
+        });
+        let report = leftovers.iter().map(Leftover::line).fold(report, Report::line);
         if drifts.is_empty() {
             return Ok(report.line("the cluster matches the files"));
         }

@@ -12,7 +12,7 @@ use proto::{
     units::format_size,
     users::{Account, Policy},
 };
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use crate::admin::session::specs::DEFAULT_QUEUES;
 
@@ -33,7 +33,7 @@ fn entry<const N: usize>(fields: [(&str, Option<Value>); N]) -> Entry {
 fn table<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -> Option<Value> {
     let typed = |text: &String| match text.parse::<Value>() {
         Ok(value) if (value.is_u64() || value.is_boolean()) && text.trim() == text => value,
-        _ => json!(text),
+        _ => text.as_str().into(),
     };
     let table: Entry = values.into_iter().map(|(key, value)| (key.clone(), typed(value))).collect();
     (!table.is_empty()).then_some(table.into())
@@ -41,14 +41,14 @@ fn table<'a>(values: impl IntoIterator<Item = (&'a String, &'a String)>) -> Opti
 
 fn size(bytes: u64) -> Value {
     let text = format_size(bytes);
-    text.parse::<u64>().map_or(json!(text), Value::from)
+    text.parse::<u64>().map_or(text.into(), Value::from)
 }
 
 /// `all_brokers` are the broker groups of the cluster, sorted.
 pub(super) fn topic(spec: &TopicSpec, all_brokers: &[String]) -> Entry {
     let types = type_names(&spec.accepts);
     let mut topic = entry([
-        ("type", Some(if let [only] = types[..] { json!(only) } else { json!(types) })),
+        ("type", Some(if let [only] = types[..] { only.into() } else { types.into() })),
         (
             "retention",
             (spec.retention_ms() > 0).then(|| format_duration(spec.retention_ms()).into()),
@@ -61,15 +61,15 @@ pub(super) fn topic(spec: &TopicSpec, all_brokers: &[String]) -> Entry {
         topic.insert("dedup_key".into(), spec.dedup_key().into());
     }
     let hosts: BTreeMap<_, _> =
-        spec.hosts.iter().map(|entry| (&entry.broker_name, host(entry))).collect();
+        spec.hosts.iter().map(|entry| (entry.broker_name.as_str(), host(entry))).collect();
     match hosts.values().next() {
         Some(first) if hosts.values().all(|other| other == first) => {
             topic.extend(first.clone());
             if !hosts.keys().copied().eq(all_brokers) {
-                topic.insert("brokers".into(), json!(Vec::from_iter(hosts.keys())));
+                topic.insert("brokers".into(), hosts.keys().copied().collect());
             }
         }
-        _ => drop(topic.insert("brokers".into(), json!(hosts))),
+        _ => drop(topic.insert("brokers".into(), Value::from_iter(hosts))),
     }
     topic
 }
@@ -114,11 +114,11 @@ pub(super) fn topic_defaults() -> Entry {
 pub(super) fn group(spec: &GroupSpec) -> Entry {
     let backoff = spec.backoff.clone().unwrap_or_default();
     let backoff = match backoff.exponential {
-        Some(policy) => json!({
-            "initial": format_duration(policy.initial_ms),
-            "max": format_duration(policy.max_ms),
-            "multiplier": policy.multiplier,
-        }),
+        Some(policy) => Value::from(entry([
+            ("initial", Some(format_duration(policy.initial_ms).into())),
+            ("max", Some(format_duration(policy.max_ms).into())),
+            ("multiplier", Some(policy.multiplier.into())),
+        ])),
         None => backoff.steps_ms.into_iter().map(format_duration).collect(),
     };
     let order = if spec.order() == Order::ByTopic { "auto".into() } else { spec.fifo().into() };
@@ -151,9 +151,12 @@ pub(super) fn quota(quota: &Quota) -> Entry {
 pub(super) fn user(account: &Account) -> Entry {
     let policy = |policy: &Policy| {
         entry([
-            ("resource", Some(json!(policy.resource))),
-            ("actions", Some(json!(policy.actions))),
-            ("source_ips", (!policy.source_ips.is_empty()).then(|| json!(policy.source_ips))),
+            ("resource", Some(policy.resource.clone().into())),
+            ("actions", Some(policy.actions.clone().into())),
+            (
+                "source_ips",
+                (!policy.source_ips.is_empty()).then(|| policy.source_ips.clone().into()),
+            ),
             ("decision", policy.deny.then(|| "Deny".into())),
         ])
     };

@@ -1,6 +1,6 @@
 //! exportSpec.
 
-use std::{fs, path::PathBuf};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
@@ -51,9 +51,7 @@ impl Export {
 
         let texts = sections.iter().map(|(name, entries)| to_yaml(name, entries));
         let text = texts.collect::<Result<Vec<_>>>()?.join("\n\n");
-        let json =
-            sections.into_iter().map(|(name, entries)| (name.to_owned(), Value::from(entries)));
-        let report = Report::new(json.collect::<serde_json::Value>());
+        let report = Report::new(BTreeMap::from_iter(sections));
         let Some(path) = self.file else { return Ok(report.document(&text)) };
         fs::write(&path, text + "\n").with_context(|| format!("write {}", path.display()))?;
         Ok(report.line(format!("written to {}", path.display())))

@@ -10,7 +10,7 @@ use proto::{
     spec::{explicit, group_change, table_change, type_names},
     text::nearest,
 };
-use serde_json::{Value, json};
+use serde::{Serialize, Serializer};
 
 use super::{
     entries::{self, Entry, differences},
@@ -21,7 +21,8 @@ use crate::admin::{
     session::specs::{group_request, topic_request},
 };
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(super) enum Action {
     Create,
     Update,
@@ -29,13 +30,16 @@ pub(super) enum Action {
 }
 
 /// A topic, consumer group, quota or user that differs.
+#[derive(Serialize)]
 pub(super) struct Drift {
     pub(super) action: Action,
     pub(super) kind: &'static str,
     pub(super) name: String,
+    #[serde(serialize_with = "serialize_differences")]
     pub(super) differences: Vec<SpecDifference>,
     /// What else the operator should know, such as the messages that a deletion removes.
     pub(super) note: Option<String>,
+    #[serde(skip)]
     pub(super) step: Step,
 }
 
@@ -137,17 +141,17 @@ impl Drift {
         let title = format!("{sign} {}{note}", self.title());
         std::iter::once(title).chain(self.differences.iter().map(setting)).collect()
     }
+}
 
-    pub(super) fn json(&self) -> Value {
-        let setting = |change: &SpecDifference| json!({ "key": change.key, "old": change.old, "new": change.new });
-        json!({
-            "action": format!("{:?}", self.action).to_lowercase(),
-            "kind": self.kind,
-            "name": self.name,
-            "differences": self.differences.iter().map(setting).collect::<Vec<_>>(),
-            "note": self.note,
-        })
+fn serialize_differences<S: Serializer>(all: &[SpecDifference], out: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Difference<'a> {
+        key: &'a str,
+        old: &'a Option<String>,
+        new: &'a Option<String>,
     }
+
+    out.collect_seq(all.iter().map(|SpecDifference { key, old, new }| Difference { key, old, new }))
 }
 
 /// `brokers` are the broker groups of the cluster, sorted. `missing` are the hosts of `old` that do
