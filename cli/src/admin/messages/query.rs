@@ -207,7 +207,7 @@ impl ByKey {
             waiting = Waiting::find(session, &[request.topic], request.by).await;
         }
 
-        let report = waiting.add_to(list(&response, &waiting, false, advice));
+        let report = list(&response, &waiting, false, advice);
         match problem {
             Some(why) if response.messages.is_empty() && waiting.is_empty() => {
                 Err(Failure::NotDone(why).into())
@@ -452,15 +452,14 @@ pub(super) fn list(
         rows.push(message.row(bodies));
     }
 
-    let report =
-        Report::new(Listing { messages, truncated: response.truncated, waiting }).rows(rows);
-    if !response.truncated {
-        report
-    } else if response.messages.is_empty() {
-        report.line(INCOMPLETE)
-    } else {
-        report.line(format!("there may be more: {advice}"))
+    let truncated = response.truncated;
+    let mut report = Report::new(Listing { messages, truncated, waiting }).rows(rows);
+    if truncated && response.messages.is_empty() {
+        report = report.line(INCOMPLETE);
+    } else if truncated {
+        report = report.line(format!("there may be more: {advice}"));
     }
+    waiting.add_to(report)
 }
 
 #[derive(Serialize)]

@@ -97,11 +97,8 @@ impl<'a> Scan<'a> {
         unfiltered.key.clear();
         unfiltered.max = 1;
         let newest = page_with_cause(self.session, newest).await?;
-        let first = newest
-            .messages
-            .first()
-            .and_then(|entry| entry.stored.as_ref())
-            .map(|stored| stored.stored_ms);
+        let first =
+            newest.messages.first().and_then(|entry| Some(entry.stored.as_ref()?.stored_ms));
         // A scan that timed out has no message, but all newer ones lie behind it.
         let Some(time) = first.or(newest.next.map(|cursor| cursor.stored_ms)) else {
             return Ok(None);

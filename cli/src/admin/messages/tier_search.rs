@@ -65,8 +65,7 @@ impl Found {
                 let page = match page {
                     Ok(page) => page,
                     Err(failure) => {
-                        let why = failure.reason().to_owned();
-                        self.problem = Some(why);
+                        self.problem = Some(failure.reason().to_owned());
                         break;
                     }
                 };

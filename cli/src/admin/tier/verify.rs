@@ -95,11 +95,8 @@ pub(crate) async fn first_findings(session: &Session, broker: &str) -> Vec<Strin
     let hidden = ProgressBar::hidden();
     let verifying = verify(session, request, &mut total, &hidden);
     let result = tokio::time::timeout(FIRST_FINDINGS_TIME, verifying).await;
-    let found = total
-        .damaged
-        .iter()
-        .filter(|object| !object.skipped)
-        .fold(Report::default(), damage::describe);
+    total.damaged.retain(|object| !object.skipped);
+    let found = total.damaged.iter().fold(Report::default(), damage::describe);
     let mut lines: Vec<String> = found.text().lines().map(str::to_owned).collect();
     match result {
         Ok(Ok(())) => {}
