@@ -137,9 +137,8 @@ impl MoveTopic {
         let goal = match self.action {
             Action::Status => {
                 let old = read_old(&client, &mut brokers).await?;
-                return Ok(Box::pin(self.status(&old, &new, &mut Cache::default()))
-                    .await?
-                    .report());
+                let status = Box::pin(self.status(&old, &new, &mut Cache::default())).await?;
+                return Ok(status.report());
             }
             Action::Verify => return Box::pin(self.verify(session, &client, brokers)).await,
             Action::Check => {

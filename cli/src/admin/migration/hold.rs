@@ -59,10 +59,8 @@ impl Barrier {
             let (broker, queue_id) = queue;
             let until = Instant::now() + SCAN_TIME;
             while offset < held.end {
-                let Ok(batch) = topic
-                    .pull(side, broker, *queue_id, Pull { offset, max: PULL_BATCH, filter })
-                    .await
-                else {
+                let pull = Pull { offset, max: PULL_BATCH, filter };
+                let Ok(batch) = topic.pull(side, broker, *queue_id, pull).await else {
                     return true;
                 };
                 if Instant::now() > until

@@ -18,7 +18,6 @@ use super::{
 use crate::{
     admin::{
         metadata::{file::Metadata, import_plan::import},
-        session::specs,
         topics::lookup,
     },
     failure::Failure,
@@ -85,8 +84,7 @@ impl Topic<'_> {
             *load.entry(host.broker_name.clone()).or_default() += host.write_queues();
             host.options.get_or_insert_default().migration = Some(self.record.clone());
         }
-        specs::alter(self.new.session, specs::topic_request(change)).await?;
-        Ok(())
+        self.new.update(change).await
     }
 
     /// A topic that was created here before its move keeps its settings.
@@ -95,10 +93,8 @@ impl Topic<'_> {
         let old = metadata.topics.last().and_then(|topic| metadata.topic_spec(topic).retention_ms);
         let Some(ms) = old else { return Ok(()) };
         let name = self.name;
-        if lookup::find(self.new.session, &name.parse()?)
-            .await?
-            .is_some_and(|info| info.retention_ms != ms)
-        {
+        let info = lookup::find(self.new.session, &name.parse()?).await?;
+        if info.is_some_and(|info| info.retention_ms != ms) {
             terminal::warn(&format!(
                 "topic {name} keeps the retention that it has here; for RocketMQ's, run updateTopic \
                  -t {name} --retentionMs {ms}"
@@ -107,13 +103,14 @@ impl Topic<'_> {
         Ok(())
     }
 
-    /// Whether a consumer group has appeared in RocketMQ since [`Self::import_groups`].
-    pub(super) async fn has_new_groups(&self) -> Result<bool> {
+    /// Repeats [`Self::import_groups`] if a consumer group has appeared in RocketMQ since.
+    pub(super) async fn import_new_groups(&self) -> Result<()> {
         let is_known = |name: &str| {
             self.hosts.iter().all(|host| host.subscriptions.iter().any(|known| known.group == name))
         };
         let groups = self.old.groups_of(self.name).await?;
-        Ok(groups.iter().any(|group| !group.broadcasts() && !is_known(&group.name)))
+        let has_new = groups.iter().any(|group| !group.broadcasts() && !is_known(&group.name));
+        if has_new { self.import_groups().await } else { Ok(()) }
     }
 
     /// Imports the consumer groups, and makes each start at the topic's first message here,

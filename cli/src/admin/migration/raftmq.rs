@@ -145,11 +145,8 @@ impl<'a> NewCluster<'a> {
 
     /// The RocketMQ brokers that had those topics.
     pub(super) fn sources(&self) -> BTreeSet<String> {
-        self.topics
-            .keys()
-            .flat_map(|name| self.record(name).sources)
-            .map(|source| source.broker_name)
-            .collect()
+        let sources = self.topics.keys().flat_map(|name| self.record(name).sources);
+        sources.map(|source| source.broker_name).collect()
     }
 
     /// The queues of all topics on a broker group.
@@ -203,13 +200,9 @@ impl<'a> NewCluster<'a> {
         parse: impl Fn(&str, Frame) -> Result<T>,
     ) -> Result<T> {
         let groups = self.session.broker_groups().await?;
+        let group = groups.into_iter().find(|group| group.broker_name == broker);
         let mut found = Err(anyhow!("no node is known"));
-        let nodes = groups
-            .into_iter()
-            .find(|group| group.broker_name == broker)
-            .unwrap_or_default()
-            .members;
-        for node in nodes {
+        for node in group.unwrap_or_default().members {
             let connector = &self.session.operator.connector;
             let address = &node.client_address;
             let response = connector.call_remoting_unchecked(address, request.clone()).await;

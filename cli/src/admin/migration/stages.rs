@@ -84,13 +84,11 @@ impl Mover<'_> {
                 if may_reopen && !unknown.is_empty() {
                     return Ok(Step::Waiting(unknown));
                 }
-                if !may_reopen
-                    || self
-                        .topic
-                        .stranded(&mut self.plan.cache)
-                        .await?
-                        .is_none_or(|stranded| stranded.is_empty())
-                {
+                if !may_reopen {
+                    return Ok(Step::Done);
+                }
+                let stranded = self.topic.stranded(&mut self.plan.cache).await?;
+                if stranded.is_none_or(|stranded| stranded.is_empty()) {
                     return Ok(Step::Done);
                 }
             }
@@ -183,9 +181,7 @@ impl Mover<'_> {
             ))
         );
         topic.verify_routes(Side::RaftMq, false).await?;
-        if topic.has_new_groups().await? {
-            topic.import_groups().await?;
-        }
+        topic.import_new_groups().await?;
         if self.plan.force {
             return self.enter(Stage::Switched).await;
         }
@@ -249,9 +245,7 @@ impl Mover<'_> {
         if self.plan.goal == Goal::Switch {
             return Ok(Step::Done);
         }
-        if self.topic.has_new_groups().await? {
-            self.topic.import_groups().await?;
-        }
+        self.topic.import_new_groups().await?;
         let mut waits = self.drain_waits(Side::RocketMq).await?;
         if !self.plan.force {
             waits.extend(self.topic.old.unknown_brokers());

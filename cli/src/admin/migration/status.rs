@@ -150,12 +150,8 @@ impl Status {
                     .sum()
             };
             if let count @ 1.. = left_for(None) {
-                self.find(
-                    false,
-                    "dead letters",
-                    None,
-                    format!("{count} in {topic} stay on {name}"),
-                );
+                let text = format!("{count} in {topic} stay on {name}");
+                self.find(false, "dead letters", None, text);
             }
             for group in broker.readers(topic) {
                 let is_ignored = is_system_group(group).unwrap_or(false)

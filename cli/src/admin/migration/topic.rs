@@ -146,11 +146,8 @@ impl<'a> Topic<'a> {
                 return Ok(Order::Ordered);
             }
             let Some(member) = group.members(self.name).first() else {
-                found = found.and(Ok(Order::Unknown(format!(
-                    "{UNKNOWN_ORDER}: group {} {}",
-                    group.name,
-                    group.absence()
-                ))));
+                let why = format!("{UNKNOWN_ORDER}: group {} {}", group.name, group.absence());
+                found = found.and(Ok(Order::Unknown(why)));
                 continue;
             };
             match group.running_info(self.old.client, member).await {

@@ -81,8 +81,7 @@ pub(super) async fn check_read_counts(session: &Session, drifts: &[Drift]) -> Re
         }
 
         let request = AlterSpecRequest { dry_run: true, ..AlterSpecRequest::clone(request) };
-        let call = session.partial(request);
-        if let Ok(response) = Box::pin(call).await
+        if let Ok(response) = Box::pin(session.partial(request)).await
             && let Err(refusal) = CausedFailure::of(response.error)
             && refusal.is_rejected(Cause::HidesUnread)
         {

@@ -44,6 +44,10 @@ pub(super) struct Drift {
 }
 
 impl Drift {
+    pub(super) fn new(action: Action, kind: &'static str, name: &str, step: Step) -> Self {
+        Self { action, kind, name: name.to_owned(), differences: Vec::new(), note: None, step }
+    }
+
     /// `None` if the entries are equal. A new entry is compared with the defaults.
     pub(super) fn of(
         kind: &'static str,
@@ -61,7 +65,7 @@ impl Drift {
                 (Action::Create, differences(&Entry::new(), &given))
             }
         };
-        Some(Self { action, kind, name: name.to_owned(), differences, note: None, step: step() })
+        Some(Self { differences, ..Self::new(action, kind, name, step()) })
     }
 
     /// Notes the broker groups that lack the newest settings. Without another drift, `step` writes
@@ -77,14 +81,7 @@ impl Drift {
             return drift;
         }
 
-        let drift = drift.unwrap_or_else(|| Self {
-            action: Action::Update,
-            kind,
-            name: name.to_owned(),
-            differences: Vec::new(),
-            note: None,
-            step: step(),
-        });
+        let drift = drift.unwrap_or_else(|| Self::new(Action::Update, kind, name, step()));
         Some(Self { note: Some(format!("differs on {}", lagging.join(", "))), ..drift })
     }
 
@@ -173,14 +170,8 @@ pub(super) fn topic(
 
     let entry = |spec| entries::topic(spec, brokers);
     let step = || Step::Alter(topic_request(topic_change(old, &new)).into());
-    let drift = Drift::of(
-        "topic",
-        &new.topic,
-        old.map(entry),
-        entry(&new),
-        &entries::topic_defaults(),
-        step,
-    );
+    let defaults = entries::topic_defaults();
+    let drift = Drift::of("topic", &new.topic, old.map(entry), entry(&new), &defaults, step);
 
     let note = (!missing.is_empty()).then(|| format!("missing on {}", missing.join(", ")));
     Ok(drift.map(|drift| Drift { note, ..drift }))

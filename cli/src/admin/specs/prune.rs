@@ -98,14 +98,7 @@ async fn note_remains(session: &Session, drift: &mut Drift) {
 }
 
 fn deletion(kind: &'static str, name: &str, note: Option<String>, step: Step) -> Drift {
-    Drift {
-        action: Action::Delete,
-        kind,
-        name: name.to_owned(),
-        differences: Vec::new(),
-        note,
-        step,
-    }
+    Drift { note, ..Drift::new(Action::Delete, kind, name, step) }
 }
 
 /// Sums over all broker groups, by name.

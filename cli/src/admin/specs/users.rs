@@ -29,14 +29,8 @@ pub(super) async fn compare(
             drift.iter_mut().for_each(|drift| drift.note = Some(note.to_owned()));
         }
         (Some(old), Some(secret)) if !has_secret(users, name, old, secret).await? => {
-            let drift = drift.get_or_insert_with(|| Drift {
-                action: Action::Update,
-                kind: "user",
-                name: name.to_owned(),
-                differences: Vec::new(),
-                note: None,
-                step: step(),
-            });
+            let drift =
+                drift.get_or_insert_with(|| Drift::new(Action::Update, "user", name, step()));
             let difference = SpecDifference {
                 key: "secret key".to_owned(),
                 old: Some("(hidden)".to_owned()),

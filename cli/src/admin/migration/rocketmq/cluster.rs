@@ -63,11 +63,8 @@ impl<'a> OldCluster<'a> {
         let names: BTreeSet<_> = listings.iter().flat_map(ClusterInfo::rocketmq_brokers).collect();
         known.seen.extend(names.iter().map(|(_, name)| (*name).to_owned()));
         let mut missing = BTreeMap::new();
-        for name in known
-            .seen
-            .iter()
-            .filter(|name| names.iter().all(|(_, listed)| *listed != name.as_str()))
-        {
+        let is_listed = |name: &str| names.iter().any(|(_, listed)| *listed == name);
+        for name in known.seen.iter().filter(|name| !is_listed(name)) {
             let reason = format!(
                 "{name} is not registered with RocketMQ's NameServers, and may have messages; start \
                  it, or give them up with --skipBroker {name}"
