@@ -4,13 +4,17 @@ use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
 use proto::admin::{ConfigEntry, LiveSetting, PreviewRetentionRequest, change_request::Change};
-use serde_json::json;
+use serde::Serialize;
 
 use super::name_server_lists::{self, KEY as NAME_SERVERS};
 use super::node_config::config;
+use super::outputs::{NodeErrors, Nodes};
 use crate::{
     admin::{
-        session::{Session, change, nodes::BrokerSelector},
+        session::{
+            Session, change,
+            nodes::{BrokerSelector, Node},
+        },
         topics::{
             retention::{self, Preview},
             unread,
@@ -51,67 +55,72 @@ pub(crate) struct Get {
     changed: bool,
 }
 
+#[derive(Serialize)]
+pub(crate) struct NodeSettings {
+    #[serde(skip)]
+    title: String,
+    broker: String,
+    node_id: u64,
+    address: String,
+    settings: Vec<Setting>,
+}
+
+#[derive(Serialize)]
+struct Setting {
+    key: String,
+    value: String,
+    origin: String,
+    live: bool,
+    meaning: String,
+}
+
 impl Get {
-    pub(crate) async fn run(mut self, session: &Session) -> Result<Report> {
-        self.key = self.key.map(our_key);
-        let mut json = Vec::new();
-        let mut texts = Vec::new();
-        let mut errors = Vec::new();
-        let nodes = self.of.nodes(session).await?;
-        let responses = join_all(nodes.iter().map(|node| config(session, node))).await;
-        for (node, response) in nodes.iter().zip(responses) {
-            // Report the other nodes even if one is down.
-            let response = match response {
-                Ok(response) => response,
-                Err(error) => {
-                    errors.push(format!("{}: {error:#}", node.title()));
-                    continue;
-                }
-            };
-            let wanted = |entry: &&ConfigEntry| {
-                self.key.as_ref().is_none_or(|key| entry.key == *key)
-                    && (!self.changed || entry.origin != "default")
-            };
-            let entries: Vec<_> = response.entries.iter().filter(wanted).collect();
-            if let Some(key) = &self.key
-                && entries.is_empty()
-                && !response.entries.iter().any(|entry| entry.key == *key)
-            {
-                let why = format!("there is no setting {key}; getBrokerConfig lists all");
-                return Err(Failure::Rejected(why).into());
-            }
+    pub(crate) async fn run(self, session: &Session) -> Result<Report> {
+        let mut errors = NodeErrors::default();
+        let fetched = self.fetch(session, &mut errors).await?;
+
+        let mut report = Report::new(&fetched);
+        for node in fetched.nodes {
             let mut rows = Rows::new(["key", "value", "origin", "live"]);
-            for entry in &entries {
-                let live = if entry.live { "yes" } else { "" };
-                rows.push([
-                    entry.key.clone(),
-                    entry.value.clone(),
-                    entry.origin.clone(),
-                    live.to_owned(),
-                ]);
+            for Setting { key, value, origin, live, .. } in node.settings {
+                rows.push([key, value, origin, if live { "yes" } else { "" }.to_owned()]);
             }
-            let entry = |entry: &&ConfigEntry| {
-                json!({
-                    "key": entry.key,
-                    "value": entry.value,
-                    "origin": entry.origin,
-                    "live": entry.live,
-                    "meaning": entry.meaning,
-                })
-            };
-            json.push(json!({
-                "broker": node.broker,
-                "node_id": node.node_id,
-                "address": node.address,
-                "settings": entries.iter().map(entry).collect::<Vec<_>>(),
-            }));
-            texts.push((node.title(), rows));
+            report = report.line(node.title).rows(rows);
         }
-        let mut report = Report::new(json!({ "nodes": json }));
-        for (title, rows) in texts {
-            report = report.line(title).rows(rows);
+        Ok(errors.add_to(report))
+    }
+
+    pub(crate) async fn fetch(
+        self,
+        session: &Session,
+        errors: &mut NodeErrors,
+    ) -> Result<Nodes<NodeSettings>> {
+        let wanted_key = self.key.map(our_key);
+        let selected = self.of.nodes(session).await?;
+        let responses = join_all(selected.iter().map(|node| config(session, node))).await;
+
+        let mut nodes = Vec::new();
+        for (node, response) in selected.into_iter().zip(responses) {
+            let Some(response) = errors.check(&node, response) else { continue };
+            let mut settings = Vec::new();
+            for ConfigEntry { key, value, origin, live, meaning } in response.entries {
+                settings.push(Setting { key, value, origin, live, meaning });
+            }
+
+            if let Some(key) = &wanted_key {
+                settings.retain(|setting| setting.key == *key);
+                if settings.is_empty() {
+                    let why = format!("there is no setting {key}; getBrokerConfig lists all");
+                    return Err(Failure::Rejected(why).into());
+                }
+            }
+            settings.retain(|setting| !self.changed || setting.origin != "default");
+
+            let title = node.title();
+            let Node { broker, node_id, address, .. } = node;
+            nodes.push(NodeSettings { title, broker, node_id, address, settings });
         }
-        Ok(if errors.is_empty() { report } else { report.failing(errors.join("; ")) })
+        Ok(Nodes { nodes })
     }
 }
 
@@ -132,10 +141,19 @@ pub(crate) struct Update {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Updated<'a> {
+    done: &'a str,
+    key: &'a str,
+    value: Option<&'a str>,
+    brokers: &'a [String],
+}
+
 impl Update {
     /// The setting takes effect on each replica when it applies the change, and survives restarts.
     pub(crate) async fn run(mut self, session: &Session) -> Result<Report> {
         self.key = our_key(self.key);
+        let value = self.value.as_deref();
         let brokers = self.of.brokers(session).await?;
         let setting = |broker: &String| LiveSetting {
             key: self.key.clone(),
@@ -144,7 +162,7 @@ impl Update {
             version: 0,
         };
         let settings: Vec<_> = brokers.iter().map(setting).collect();
-        let limit = retention::describe_setting(&self.key, self.value.as_deref());
+        let limit = retention::describe_setting(&self.key, value);
         if let Some(limit) = &limit {
             let request = |setting: &LiveSetting| PreviewRetentionRequest {
                 setting: Some(setting.clone()),
@@ -173,13 +191,11 @@ impl Update {
             Some(value) => format!("{} = {value}", self.key),
             None => format!("{} is reset to each node's startup value", self.key),
         };
-        let json = json!({
-            "done": "updated", "key": self.key, "value": self.value, "brokers": brokers,
-        });
-        let report = Report::new(json).line(format!("{summary}, on {}", brokers.join(", ")));
+        let output = Updated { done: "updated", key: &self.key, value, brokers: &brokers };
+        let report = Report::new(output).line(format!("{summary}, on {}", brokers.join(", ")));
         let sets_name_servers = changes_name_servers && self.value.is_some();
         let advice = sets_name_servers.then(|| NAME_SERVERS_ADVICE.to_owned());
-        let mut of_unread = unread::describe_setting(&self.key, self.value.as_deref());
+        let mut of_unread = unread::describe_setting(&self.key, value);
         of_unread.extend(limit.is_some().then_some(unread::STAY_BY_DEFAULT));
 
         let lines = limit.into_iter().chain(of_unread.into_iter().map(str::to_owned));

@@ -6,9 +6,13 @@ use proto::{
     BrokerName,
     admin::{GroupStatus, NodeStatus, TransferLeaderRequest},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::{replica_builds::Comparisons, stats, unreached};
+use super::{
+    outputs::{Leader, NodeErrors},
+    replica_builds::{ComparedNode, Comparisons, Difference},
+    stats::{self, Traffic},
+};
 use crate::{
     admin::session::Session,
     output::{Report, Rows},
@@ -24,31 +28,58 @@ pub(crate) struct List {
     more: bool,
 }
 
+#[derive(Serialize)]
+struct Cluster<'a> {
+    brokers: Vec<Broker<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    traffic: Option<Vec<Traffic>>,
+}
+
+#[derive(Serialize)]
+struct Broker<'a> {
+    cluster: &'a str,
+    broker: &'a str,
+    group_id: &'a str,
+    term: u64,
+    leader_id: u64,
+    flush: &'a str,
+    members: Vec<Member<'a>>,
+    differences: Vec<Difference<'a>>,
+}
+
+#[derive(Serialize)]
+struct Member<'a> {
+    node_id: u64,
+    role: &'a str,
+    client_address: &'a str,
+    raft_address: &'a str,
+    #[serde(flatten)]
+    compared: ComparedNode<'a>,
+}
+
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let session = &session.within(self.cluster.as_deref()).await?;
         let mut groups = session.broker_groups().await?;
         groups.sort_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
-        // Without a broker group, the access point would wait for one.
-        let compared = if groups.is_empty() {
-            Comparisons::default()
-        } else {
-            Comparisons::fetch(session).await
-        };
-        let json = groups.iter().map(|group| as_json(group, &compared)).collect::<Vec<_>>();
-        let json = json!({ "brokers": json });
-        let rows = rows(&groups, &compared);
+        let compared = Comparisons::fetch(session, &groups).await;
+        let brokers: Vec<_> = groups.iter().map(|group| broker(group, &compared)).collect();
+        let rows = rows(&brokers);
+
         let report = if self.more {
-            stats::traffic(session, &groups, json, rows).await?
+            let mut errors = NodeErrors::default();
+            let (traffic, traffic_rows) = stats::traffic(session, &groups, &mut errors).await;
+            let report = Report::new(Cluster { brokers, traffic: Some(traffic) });
+            errors.add_to(report.rows(rows).line("").rows(traffic_rows))
         } else {
-            Report::new(json).rows(rows)
+            Report::new(Cluster { brokers, traffic: None }).rows(rows)
         };
         let findings = compared.findings(groups.iter().map(|group| group.broker_name.as_str()));
         Ok(findings.into_iter().fold(report, Report::line))
     }
 }
 
-fn rows(groups: &[GroupStatus], compared: &Comparisons) -> Rows {
+fn rows(groups: &[Broker<'_>]) -> Rows {
     let mut rows = Rows::new([
         "cluster",
         "broker",
@@ -61,25 +92,23 @@ fn rows(groups: &[GroupStatus], compared: &Comparisons) -> Rows {
         "commit",
         "level",
     ]);
-    let or_unknown = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
     for group in groups {
         if group.members.is_empty() {
-            let unheard = ["", &group.broker_name, "", "not heard of", "", "", "", "", "", ""];
+            let unheard = ["", group.broker, "", "not heard of", "", "", "", "", "", ""];
             rows.push(unheard.map(str::to_owned));
         }
         for node in &group.members {
-            let build = compared.build(&group.broker_name, node.node_id);
             rows.push([
-                group.cluster.clone(),
-                group.broker_name.clone(),
+                group.cluster.to_owned(),
+                group.broker.to_owned(),
                 node.node_id.to_string(),
-                role(group, node).into(),
-                node.client_address.clone(),
-                node.raft_address.clone(),
+                node.role.to_owned(),
+                node.client_address.to_owned(),
+                node.raft_address.to_owned(),
                 group.term.to_string(),
-                or_unknown(build.version),
-                or_unknown(build.commit),
-                or_unknown(build.feature_level.map(|level| level.to_string())),
+                node.compared.version.unwrap_or("-").to_owned(),
+                node.compared.commit.unwrap_or("-").to_owned(),
+                node.compared.feature_level.map_or("-".to_owned(), |level| level.to_string()),
             ]);
         }
     }
@@ -98,31 +127,24 @@ fn role(group: &GroupStatus, node: &NodeStatus) -> &'static str {
     }
 }
 
-fn as_json(group: &GroupStatus, compared: &Comparisons) -> Value {
-    let node = |node: &NodeStatus| {
-        let build = compared.build(&group.broker_name, node.node_id);
-        json!({
-            "node_id": node.node_id,
-            "role": role(group, node),
-            "client_address": node.client_address,
-            "raft_address": node.raft_address,
-            "version": build.version,
-            "commit": build.commit,
-            "feature_level": build.feature_level,
-            "not_compared": compared.problem(&group.broker_name, node.node_id),
-            "unreached": compared.unreached(&group.broker_name, node.node_id).map(unreached::as_json),
-        })
+fn broker<'a>(group: &'a GroupStatus, compared: &'a Comparisons) -> Broker<'a> {
+    let member = |node: &'a NodeStatus| Member {
+        node_id: node.node_id,
+        role: role(group, node),
+        client_address: &node.client_address,
+        raft_address: &node.raft_address,
+        compared: compared.node(&group.broker_name, node.node_id),
     };
-    json!({
-        "cluster": group.cluster,
-        "broker": group.broker_name,
-        "group_id": group.group_id,
-        "term": group.term,
-        "leader_id": group.leader_id,
-        "flush": group.flush,
-        "members": group.members.iter().map(node).collect::<Vec<_>>(),
-        "differences": compared.differences_json(&group.broker_name),
-    })
+    Broker {
+        cluster: &group.cluster,
+        broker: &group.broker_name,
+        group_id: &group.group_id,
+        term: group.term,
+        leader_id: group.leader_id,
+        flush: &group.flush,
+        members: group.members.iter().map(member).collect(),
+        differences: compared.differences(&group.broker_name),
+    }
 }
 
 #[derive(Debug, Args)]
@@ -139,9 +161,9 @@ impl Transfer {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let request =
             TransferLeaderRequest { broker_name: self.broker.to_string(), node_id: self.node_id };
-        let response = session.call(request).await?;
-        let json = json!({ "broker": self.broker.as_str(), "leader_id": response.leader_id });
-        let text = format!("broker {}: node {} leads", self.broker, response.leader_id);
-        Ok(Report::new(json).line(text))
+        let leader_id = session.call(request).await?.leader_id;
+        let report =
+            Report::new(Leader { broker: self.broker.as_str(), leader_id: Some(leader_id) });
+        Ok(report.line(format!("broker {}: node {leader_id} leads", self.broker)))
     }
 }

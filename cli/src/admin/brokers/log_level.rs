@@ -5,8 +5,8 @@ use clap::{Args, ValueEnum};
 use proto::v2::{
     ChangeLogLevelRequest, admin_client::AdminClient, change_log_level_request::Level as Wire,
 };
-use serde_json::json;
 
+use super::outputs::{NodeErrors, Nodes};
 use crate::{admin::session::operator::Operator, connect, output::Report};
 
 /// A log level.
@@ -62,8 +62,8 @@ impl Change {
             bail!("{}", errors.join("; "));
         }
 
-        let report = lines.into_iter().fold(Report::new(json!({ "nodes": changed })), Report::line);
-        Ok(if errors.is_empty() { report } else { report.failing(errors.join("; ")) })
+        let report = lines.into_iter().fold(Report::new(Nodes { nodes: changed }), Report::line);
+        Ok(NodeErrors(errors).add_to(report))
     }
 
     /// Returns the node's remark.

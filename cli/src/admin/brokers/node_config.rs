@@ -7,6 +7,5 @@ use crate::admin::session::{Session, nodes::Node};
 
 pub(crate) async fn config(through: &Session, node: &Node) -> Result<GetConfigResponse> {
     let session = node.session(through).await?;
-    let response = session.call(GetConfigRequest {}).await?;
-    Ok(response)
+    Ok(session.call(GetConfigRequest {}).await?)
 }

@@ -6,7 +6,7 @@ use proto::{
     ClientId, ConsumerGroup, Topic,
     admin::{LimitedKind, ListQuotasRequest, Quota, change_request::Change},
 };
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     admin::session::{Session, change::change},
@@ -40,13 +40,35 @@ pub(crate) struct UpdateQuota {
     bytes: u64,
 }
 
+/// A quota as the commands print it, and as `importMetadata` reads it.
+#[derive(Deserialize, Serialize)]
+#[serde(expecting = "a quota")]
+pub(crate) struct QuotaEntry {
+    pub(crate) of: String,
+    pub(crate) name: String,
+    pub(crate) messages_per_second: u64,
+    pub(crate) bytes_per_second: u64,
+}
+
+#[derive(Serialize)]
+struct Updated {
+    done: &'static str,
+    quota: QuotaEntry,
+}
+
+#[derive(Serialize)]
+struct Quotas<'a> {
+    quotas: &'a [QuotaEntry],
+}
+
 impl UpdateQuota {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let quota = self.quota()?;
-        let text = format!("quota of {} {} set", kind_name(&quota), quota.name);
-        let json = json!({ "done": "updated", "quota": as_json(&quota) });
-        change(session, Change::PutQuota(quota)).await?;
-        Ok(Report::new(json).line(text))
+        change(session, Change::PutQuota(quota.clone())).await?;
+
+        let quota = entry(quota);
+        let text = format!("quota of {} {} set", quota.of, quota.name);
+        Ok(Report::new(Updated { done: "updated", quota }).line(text))
     }
 
     fn quota(&self) -> Result<Quota> {
@@ -73,36 +95,25 @@ pub(crate) async fn list(session: &Session) -> Result<Vec<Quota>, Failure> {
 }
 
 pub(crate) async fn list_quotas(session: &Session) -> Result<Report> {
-    let quotas = list(session).await?;
+    let quotas: Vec<_> = list(session).await?.into_iter().map(entry).collect();
+    let report = Report::new(Quotas { quotas: &quotas });
+
     let mut rows = Rows::new(["of", "name", "messages/s", "bytes/s"]);
-    for quota in &quotas {
-        rows.push([
-            kind_name(quota).to_owned(),
-            quota.name.clone(),
-            quota.messages_per_second.to_string(),
-            quota.bytes_per_second.to_string(),
-        ]);
+    for QuotaEntry { of, name, messages_per_second, bytes_per_second } in quotas {
+        rows.push([of, name, messages_per_second.to_string(), bytes_per_second.to_string()]);
     }
-    let json: Vec<_> = quotas.iter().map(as_json).collect();
-    Ok(Report::new(json!({ "quotas": json })).rows(rows))
+    Ok(report.rows(rows))
 }
 
-fn kind_name(quota: &Quota) -> &'static str {
-    match quota.kind() {
+pub(crate) fn entry(quota: Quota) -> QuotaEntry {
+    let of = match quota.kind() {
         LimitedKind::Topic => "topic",
         LimitedKind::Group => "consumer group",
         LimitedKind::Client => "client",
         LimitedKind::Unspecified => "unknown",
-    }
-}
-
-fn as_json(quota: &Quota) -> serde_json::Value {
-    json!({
-        "of": kind_name(quota),
-        "name": quota.name,
-        "messages_per_second": quota.messages_per_second,
-        "bytes_per_second": quota.bytes_per_second,
-    })
+    };
+    let Quota { name, messages_per_second, bytes_per_second, .. } = quota;
+    QuotaEntry { of: of.to_owned(), name, messages_per_second, bytes_per_second }
 }
 
 #[cfg(test)]

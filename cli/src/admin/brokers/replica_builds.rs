@@ -3,15 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{
-    admin::{
-        BuildInfo, DescribeReplicasRequest, ReplicaComparison, ReplicaDifference, ReplicaInfo,
-        UnreachedAddress,
-    },
+    admin::{DescribeReplicasRequest, GroupStatus, ReplicaComparison, ReplicaValue},
     differences,
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::unreached;
+use super::unreached::{self, Unreached};
 use crate::{admin::session::Session, failure::Failure};
 
 /// With different values of these, a topic keeps its messages longer on one broker group than on another.
@@ -20,65 +17,77 @@ const RETENTION_TIMES: [&str; 2] = ["log.retention_time", "log.dead_letter_reten
 /// The comparison of each broker group, or the reason why there is none.
 pub(super) struct Comparisons(Result<Vec<ReplicaComparison>, String>);
 
-impl Default for Comparisons {
-    fn default() -> Self {
-        Self(Ok(Vec::new()))
-    }
+/// What the comparison has found out about a node. The build is unknown if it did not respond.
+#[derive(Serialize)]
+pub(super) struct ComparedNode<'a> {
+    pub(super) version: Option<&'a str>,
+    pub(super) commit: Option<&'a str>,
+    pub(super) feature_level: Option<u32>,
+    /// The reason why the node was not compared.
+    not_compared: Option<&'a str>,
+    /// The attempts to reach the node, if its advertised address is in doubt.
+    unreached: Option<Unreached<'a>>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Difference<'a> {
+    setting: Option<&'a String>,
+    values: Vec<Variant<'a>>,
+}
+
+#[derive(Serialize)]
+struct Variant<'a> {
+    value: &'a str,
+    node_ids: &'a [u64],
 }
 
 impl Comparisons {
-    pub(super) async fn fetch(session: &Session) -> Self {
-        let response = session.partial(DescribeReplicasRequest::default());
-        let groups = response
-            .await
-            .and_then(|response| Failure::of(response.error).map(|()| response.groups));
-        Self(groups.map_err(|failure| failure.reason().to_owned()))
+    pub(super) async fn fetch(session: &Session, groups: &[GroupStatus]) -> Self {
+        // Without a broker group, the access point would wait for one.
+        if groups.is_empty() {
+            return Self(Ok(Vec::new()));
+        }
+
+        let response = session.partial(DescribeReplicasRequest::default()).await;
+        let compared =
+            response.and_then(|response| Failure::of(response.error).map(|()| response.groups));
+        Self(compared.map_err(|failure| failure.reason().to_owned()))
     }
 
     fn group(&self, broker: &str) -> Option<&ReplicaComparison> {
         self.0.as_ref().ok()?.iter().find(|group| group.broker_name == broker)
     }
 
-    fn replica(&self, broker: &str, node_id: u64) -> Option<&ReplicaInfo> {
-        self.group(broker)?.replicas.iter().find(|replica| replica.node_id == node_id)
-    }
-
-    /// All of it is `None` for a node that did not respond.
-    pub(super) fn build(&self, broker: &str, node_id: u64) -> Build {
-        let build = self.replica(broker, node_id).and_then(|replica| replica.build.as_ref());
+    pub(super) fn node(&self, broker: &str, node_id: u64) -> ComparedNode<'_> {
+        let group = self.group(broker);
+        let replica =
+            group.and_then(|group| group.replicas.iter().find(|one| one.node_id == node_id));
+        let unreached =
+            group.and_then(|group| group.unreached.iter().find(|one| one.node_id == node_id));
+        let build = replica.and_then(|replica| replica.build.as_ref());
         let detailed = build.filter(|build| !build.commit.is_empty());
-        Build {
-            version: build.map(|build| build.version.clone()),
-            commit: detailed.map(|build| build.commit.clone()),
-            feature_level: detailed.map(|BuildInfo { feature_level, .. }| *feature_level),
+
+        ComparedNode {
+            version: build.map(|build| build.version.as_str()),
+            commit: detailed.map(|build| build.commit.as_str()),
+            feature_level: detailed.map(|build| build.feature_level),
+            not_compared: match (&self.0, replica) {
+                (Err(why), _) => Some(why),
+                (Ok(_), None) => Some("it was not asked"),
+                (Ok(_), Some(replica)) => Some(&*replica.problem).filter(|why| !why.is_empty()),
+            },
+            unreached: unreached.map(Unreached::of),
         }
     }
 
-    /// Why a node was not compared; `None` if it was.
-    pub(super) fn problem(&self, broker: &str, node_id: u64) -> Option<String> {
-        match (&self.0, self.replica(broker, node_id)) {
-            (Err(why), _) => Some(why.clone()),
-            (Ok(_), None) => Some("it was not asked".to_owned()),
-            (Ok(_), Some(replica)) => {
-                Some(replica.problem.clone()).filter(|problem| !problem.is_empty())
-            }
-        }
-    }
-
-    /// The attempts to reach a node, if its advertised address is in doubt.
-    pub(super) fn unreached(&self, broker: &str, node_id: u64) -> Option<&UnreachedAddress> {
-        self.group(broker)?.unreached.iter().find(|unreached| unreached.node_id == node_id)
-    }
-
-    pub(super) fn differences_json(&self, broker: &str) -> Value {
-        let to_json = |difference: &ReplicaDifference| {
-            let values = difference.values.iter();
-            let values = values
-                .map(|variant| json!({ "value": variant.value, "node_ids": variant.node_ids }));
-            let setting = Some(&difference.setting).filter(|key| !key.is_empty());
-            json!({ "setting": setting, "values": values.collect::<Value>() })
-        };
-        self.group(broker).iter().flat_map(|group| &group.differences).map(to_json).collect()
+    pub(super) fn differences<'a>(&'a self, broker: &str) -> Vec<Difference<'a>> {
+        let variant = |ReplicaValue { value, node_ids }: &'a _| Variant { value, node_ids };
+        let all = self.group(broker).into_iter().flat_map(|group| &group.differences);
+        all.map(|difference| Difference {
+            setting: Some(&difference.setting).filter(|key| !key.is_empty()),
+            values: difference.values.iter().map(variant).collect(),
+        })
+        .collect()
     }
 
     /// One line for each difference in these broker groups, for each address that is not reached,
@@ -130,11 +139,4 @@ fn difference_among(groups: &[&ReplicaComparison], key: &str) -> Option<String> 
         .collect();
     (parts.len() > 1)
         .then(|| format!("warning: {key} differs between broker groups: {}", parts.join("; ")))
-}
-
-/// A node's build, as far as it is known.
-pub(super) struct Build {
-    pub(super) version: Option<String>,
-    pub(super) commit: Option<String>,
-    pub(super) feature_level: Option<u32>,
 }

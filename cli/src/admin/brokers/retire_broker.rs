@@ -12,8 +12,9 @@ use proto::{
     queues::is_internal,
     trace,
 };
-use serde_json::json;
+use serde::Serialize;
 
+use super::outputs::Count;
 use crate::{
     admin::{
         session::{Session, change},
@@ -45,6 +46,16 @@ pub(crate) struct Retire {
     delete_history: bool,
     #[command(flatten)]
     confirmation: Confirmation,
+}
+
+#[derive(Default, Serialize)]
+struct Retirement<'a> {
+    broker: &'a str,
+    retired: bool,
+    removed: &'a [String],
+    pending: Vec<Count<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted_messages: Option<u64>,
 }
 
 impl Retire {
@@ -95,10 +106,13 @@ impl Retire {
             change::change(session, Change::RetireTopic(retire)).await?;
         }
         let deleted: u64 = history.iter().map(|kept| kept.count).sum();
-        let json = json!({
-            "broker": broker, "retired": true, "removed": removed, "pending": [], "deleted_messages": deleted,
+        let mut report = Report::new(Retirement {
+            broker: &broker,
+            retired: true,
+            removed: &removed,
+            pending: Vec::new(),
+            deleted_messages: Some(deleted),
         });
-        let mut report = Report::new(json);
         if !removed.is_empty() {
             let topics = write_permission::listed(&removed);
             report = report.line(format!("removed {topics}, with {deleted} consumed messages"));
@@ -138,9 +152,7 @@ pub(crate) async fn pending(session: &Session, broker: &str) -> Result<Vec<Pendi
 }
 
 async fn list_pending(session: &Session, broker: &str) -> Result<ListPendingResponse, Failure> {
-    let request = ListPendingRequest { broker_name: broker.to_owned() };
-    let response = session.call(request).await?;
-    Ok(response)
+    session.call(ListPendingRequest { broker_name: broker.to_owned() }).await
 }
 
 /// The topics that the broker has or that a route places there. Each comes before the topics that
@@ -169,12 +181,10 @@ fn waiting(broker: &str, pending: &[Pending]) -> Report {
     for entry in pending {
         rows.push([entry.topic.clone(), entry.to_string()]);
         let kind = entry.kind().as_str_name().to_lowercase();
-        listed.push(json!({
-            "topic": entry.topic, "kind": kind, "group": entry.group, "count": entry.count,
-        }));
+        listed.push(Count { kind, topic: &entry.topic, group: &entry.group, count: entry.count });
     }
-    let json = json!({ "broker": broker, "retired": false, "removed": [], "pending": listed });
-    Report::new(json).rows(rows).failing(format!(
+    let output = Retirement { broker, pending: listed, ..Retirement::default() };
+    Report::new(output).rows(rows).failing(format!(
         "{broker} is closed for sends but not drained; repeat the command, or add --wait SECONDS"
     ))
 }

@@ -1,16 +1,17 @@
 //! brokerStatus, statsAll, brokerConsumeStats.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
 use proto::{
     Topic,
-    admin::{BrokerStatsRequest, BrokerStatsResponse, Flow, GroupStatus, QueueProgress},
+    admin::{BrokerStatsRequest, BrokerStatsResponse, Flow, GroupStatus},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
+use super::outputs::{NodeErrors, Nodes};
 use crate::{
     admin::{
         consumers::consumer_group,
@@ -33,108 +34,106 @@ pub(crate) struct BrokerStatus {
     of: BrokerSelector,
 }
 
+#[derive(Serialize)]
+struct NodeRuntime<'a> {
+    broker: &'a str,
+    node_id: u64,
+    address: &'a str,
+    leads: bool,
+    runtime: BTreeMap<String, String>,
+}
+
 impl BrokerStatus {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let mut found = Vec::new();
-        for node in self.of.nodes(session).await? {
-            let response = stats(session, &node).await;
-            found.push((node, response));
-        }
-        let mut json = Vec::new();
-        let mut texts = Vec::new();
-        let mut errors = Vec::new();
-        for (node, response) in &found {
-            let runtime: BTreeMap<&str, &str> = match response {
-                Ok(response) => {
-                    response.runtime.iter().map(|e| (e.key.as_str(), e.value.as_str())).collect()
-                }
-                Err(error) => {
-                    errors.push(format!("{}: {error:#}", node.title()));
-                    BTreeMap::new()
-                }
-            };
-            json.push(json!({
-                "broker": node.broker,
-                "node_id": node.node_id,
-                "address": node.address,
-                "leads": node.leads,
-                "runtime": runtime,
-            }));
+        let selected = self.of.nodes(session).await?;
+        let mut nodes = Vec::new();
+        let mut tables = Vec::new();
+        let mut errors = NodeErrors::default();
+        for node @ Node { broker, address, .. } in &selected {
+            let runtime = errors.check(node, runtime(session, node).await).unwrap_or_default();
             let mut rows = Rows::new(["key", "value"]);
-            runtime.iter().for_each(|(key, value)| rows.push([(*key).into(), (*value).into()]));
-            texts.push((node.title(), rows));
+            runtime.iter().for_each(|(key, value)| rows.push([key.clone(), value.clone()]));
+            tables.push(rows);
+            nodes.push(NodeRuntime {
+                broker,
+                node_id: node.node_id,
+                address,
+                leads: node.leads,
+                runtime,
+            });
         }
-        let mut report = Report::new(json!({ "nodes": json }));
-        for (title, rows) in texts {
-            report = report.line(title).rows(rows);
+
+        let mut report = Report::new(Nodes { nodes });
+        for (node, rows) in selected.iter().zip(tables) {
+            report = report.line(node.title()).rows(rows);
         }
-        Ok(if errors.is_empty() { report } else { report.failing(errors.join("; ")) })
+        Ok(errors.add_to(report))
     }
 }
 
-/// Reports `list` together with the throughput of each node of these brokers.
-pub(crate) async fn traffic(
+#[derive(Serialize)]
+pub(super) struct Traffic {
+    broker: String,
+    node_id: u64,
+    version: String,
+    in_tps: Option<f64>,
+    out_tps: Option<f64>,
+    in_today: u64,
+    out_today: u64,
+}
+
+/// The throughput of each node of these brokers, and its table.
+pub(super) async fn traffic(
     session: &Session,
     groups: &[GroupStatus],
-    mut json: Value,
-    list: Rows,
-) -> Result<Report> {
+    errors: &mut NodeErrors,
+) -> (Vec<Traffic>, Rows) {
     let nodes: Vec<Node> = groups.iter().flat_map(nodes::nodes).collect();
-    let responses = join_all(nodes.iter().map(|node| stats(session, node))).await;
+    let responses = join_all(nodes.iter().map(|node| runtime(session, node))).await;
+
     let header = ["broker", "node", "version", "in TPS", "out TPS", "in today", "out today"];
     let mut rows = Rows::new(header);
-    let mut traffic = Vec::new();
-    let mut errors = Vec::new();
-    for (node, response) in nodes.iter().zip(responses) {
-        let response = match response {
-            Ok(response) => response,
-            Err(error) => {
-                errors.push(format!("{}: {error:#}", node.title()));
-                continue;
-            }
-        };
-        let of = |key: &str| {
-            let entry = response.runtime.iter().find(|entry| entry.key == key);
-            entry.map_or("", |entry| entry.value.as_str())
-        };
+    let mut all = Vec::new();
+    for (node, response) in nodes.into_iter().zip(responses) {
+        let Some(runtime) = errors.check(&node, response) else { continue };
+        let of = |key: &str| runtime.get(key).map_or("", String::as_str);
         // The first of three windows is that of the last ten seconds.
-        let rate = |key: &str| of(key).split(' ').next().unwrap_or_default().to_owned();
-        let today = |now: &str, morning: &str| {
-            let count = |key: &str| of(key).parse::<u64>().unwrap_or(0);
-            count(now).saturating_sub(count(morning))
+        let rate = |key: &str| of(key).split(' ').next().unwrap_or_default();
+        let count = |key: &str| of(key).parse::<u64>().unwrap_or(0);
+        let today = |now: &str, morning: &str| count(now).saturating_sub(count(morning));
+
+        let traffic = Traffic {
+            broker: node.broker,
+            node_id: node.node_id,
+            version: of("brokerVersionDesc").to_owned(),
+            in_tps: rate("putTps").parse().ok(),
+            out_tps: rate("getFoundTps").parse().ok(),
+            in_today: today("msgPutTotalTodayNow", "msgPutTotalTodayMorning"),
+            out_today: today("msgGetTotalTodayNow", "msgGetTotalTodayMorning"),
         };
-        let stored = today("msgPutTotalTodayNow", "msgPutTotalTodayMorning");
-        let delivered = today("msgGetTotalTodayNow", "msgGetTotalTodayMorning");
-        let into = rate("putTps");
-        let out = rate("getFoundTps");
-        traffic.push(json!({
-            "broker": node.broker,
-            "node_id": node.node_id,
-            "version": of("brokerVersionDesc"),
-            "in_tps": into.parse::<f64>().ok(),
-            "out_tps": out.parse::<f64>().ok(),
-            "in_today": stored,
-            "out_today": delivered,
-        }));
         rows.push([
-            node.broker.clone(),
-            node.node_id.to_string(),
-            of("brokerVersionDesc").to_owned(),
-            into,
-            out,
-            stored.to_string(),
-            delivered.to_string(),
+            traffic.broker.clone(),
+            traffic.node_id.to_string(),
+            traffic.version.clone(),
+            rate("putTps").to_owned(),
+            rate("getFoundTps").to_owned(),
+            traffic.in_today.to_string(),
+            traffic.out_today.to_string(),
         ]);
+        all.push(traffic);
     }
-    json["traffic"] = traffic.into();
-    let report = Report::new(json).rows(list).line("").rows(rows);
-    Ok(if errors.is_empty() { report } else { report.failing(errors.join("; ")) })
+    (all, rows)
+}
+
+/// The node's runtime statistics, by key.
+pub(crate) async fn runtime(session: &Session, node: &Node) -> Result<BTreeMap<String, String>> {
+    let entries = stats(session, node).await?.runtime;
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }
 
 pub(crate) async fn stats(through: &Session, node: &Node) -> Result<BrokerStatsResponse> {
     let session = node.session(through).await?;
-    let response = session.call(BrokerStatsRequest {}).await?;
-    Ok(response)
+    Ok(session.call(BrokerStatsRequest {}).await?)
 }
 
 #[derive(Debug, Args)]
@@ -147,21 +146,39 @@ pub(crate) struct StatsAll {
     active: bool,
 }
 
+#[derive(Serialize)]
+struct Lines {
+    topics: Vec<Line>,
+}
+
 /// A topic and one of its consumer groups, over all brokers.
-#[derive(Debug, Default)]
+#[derive(Default, Serialize)]
 struct Line {
+    topic: String,
+    group: Option<String>,
+    accumulation: u64,
+    #[serde(rename = "in", with = "FlowFields")]
     into: Flow,
+    #[serde(with = "FlowFields")]
     out: Flow,
-    lag: u64,
+}
+
+#[derive(Serialize)]
+#[serde(remote = "Flow")]
+struct FlowFields {
+    messages_per_second: f64,
+    bytes_per_second: f64,
+    messages_in_a_day: u64,
+    messages: u64,
+    bytes: u64,
 }
 
 impl StatsAll {
     /// Rates are the leaders' counts over the last minute.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let everywhere = BrokerSelector::default();
         let mut into: BTreeMap<String, Flow> = BTreeMap::new();
         let mut out: BTreeMap<(String, String), Flow> = BTreeMap::new();
-        for node in everywhere.leaders(session).await? {
+        for node in BrokerSelector::default().leaders(session).await? {
             let stats = stats(session, &node).await?;
             for of in stats.topics {
                 add(into.entry(of.topic).or_default(), of.flow);
@@ -170,67 +187,51 @@ impl StatsAll {
                 add(out.entry((of.topic, of.group)).or_default(), of.flow);
             }
         }
-        let lags = lags(session).await?;
-        let mut lines: BTreeMap<(String, String), Line> = BTreeMap::new();
-        for name in lookup::names(session).await? {
-            let groups: Vec<&String> =
-                lags.keys().filter(|(t, _)| *t == name).map(|(_, g)| g).collect();
-            let none = vec![String::new()];
-            let groups =
-                if groups.is_empty() { none } else { groups.into_iter().cloned().collect() };
-            for group in groups {
-                let key = (name.clone(), group);
-                let line = Line {
-                    into: into.get(&name).copied().unwrap_or_default(),
-                    out: out.get(&key).copied().unwrap_or_default(),
-                    lag: lags.get(&key).copied().unwrap_or(0),
-                };
-                lines.insert(key, line);
+
+        let mut lags: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
+        for queue in queue_lags(session).await? {
+            *lags.entry(queue.topic).or_default().entry(queue.group).or_default() += queue.lag;
+        }
+
+        let no_group = BTreeMap::from([(String::new(), 0)]);
+        let mut lines = Vec::new();
+        for topic in BTreeSet::from_iter(lookup::names(session).await?) {
+            for (group, lag) in lags.get(&topic).unwrap_or(&no_group) {
+                lines.push(Line {
+                    topic: topic.clone(),
+                    group: (!group.is_empty()).then(|| group.clone()),
+                    accumulation: *lag,
+                    into: into.get(&topic).copied().unwrap_or_default(),
+                    out: out.get(&(topic.clone(), group.clone())).copied().unwrap_or_default(),
+                });
             }
         }
-        lines.retain(|(name, _), line| {
+
+        lines.retain(|line| {
             let moves = |flow: &Flow| flow.messages_per_second > 0.0;
-            self.topic.as_ref().is_none_or(|topic| topic.as_str() == name)
+            self.topic.as_ref().is_none_or(|topic| topic.as_str() == line.topic)
                 && (!self.active || moves(&line.into) || moves(&line.out))
         });
-        Ok(report(&lines))
+        Ok(report(lines))
     }
 }
 
-fn report(lines: &BTreeMap<(String, String), Line>) -> Report {
+fn report(lines: Vec<Line>) -> Report {
     let header =
         ["topic", "consumer group", "accumulation", "in TPS", "out TPS", "in 24 h", "out 24 h"];
     let mut rows = Rows::new(header);
-    let mut json = Vec::new();
-    for ((topic, group), line) in lines {
+    for line in &lines {
         rows.push([
-            topic.clone(),
-            group.clone(),
-            line.lag.to_string(),
+            line.topic.clone(),
+            line.group.clone().unwrap_or_default(),
+            line.accumulation.to_string(),
             format!("{:.2}", line.into.messages_per_second),
             format!("{:.2}", line.out.messages_per_second),
             line.into.messages_in_a_day.to_string(),
             line.out.messages_in_a_day.to_string(),
         ]);
-        json.push(json!({
-            "topic": topic,
-            "group": (!group.is_empty()).then_some(group),
-            "accumulation": line.lag,
-            "in": flow_json(&line.into),
-            "out": flow_json(&line.out),
-        }));
     }
-    Report::new(json!({ "topics": json })).rows(rows)
-}
-
-fn flow_json(flow: &Flow) -> Value {
-    json!({
-        "messages_per_second": flow.messages_per_second,
-        "bytes_per_second": flow.bytes_per_second,
-        "messages_in_a_day": flow.messages_in_a_day,
-        "messages": flow.messages,
-        "bytes": flow.bytes,
-    })
+    Report::new(Lines { topics: lines }).rows(rows)
 }
 
 fn add(sum: &mut Flow, more: Option<Flow>) {
@@ -242,15 +243,35 @@ fn add(sum: &mut Flow, more: Option<Flow>) {
     sum.bytes += more.bytes;
 }
 
-/// The lag by topic and consumer group.
-async fn lags(session: &Session) -> Result<BTreeMap<(String, String), u64>> {
-    let mut lags = BTreeMap::new();
+#[derive(Serialize)]
+struct QueueLag {
+    topic: String,
+    group: String,
+    broker: String,
+    queue: u32,
+    max_offset: u64,
+    committed_offset: u64,
+    lag: u64,
+    last_consumed_ms: u64,
+}
+
+/// The queues of all consumer groups.
+async fn queue_lags(session: &Session) -> Result<Vec<QueueLag>> {
+    let mut lags = Vec::new();
     let groups = consumer_group::groups(session).await?;
     let bar = progress::bar("consumer groups", groups.len() as u64);
     for group in groups {
         for queue in consumer_group::queues(session, &group.group, None).await? {
-            *lags.entry((queue.topic.clone(), group.group.clone())).or_default() +=
-                consumer_group::lag(&queue);
+            lags.push(QueueLag {
+                lag: consumer_group::lag(&queue),
+                topic: queue.topic,
+                group: group.group.clone(),
+                broker: queue.broker_name,
+                queue: queue.queue_id,
+                max_offset: queue.max_offset,
+                committed_offset: queue.committed_offset,
+                last_consumed_ms: queue.last_consumed_ms,
+            });
         }
         bar.inc(1);
     }
@@ -267,9 +288,18 @@ pub(crate) struct BrokerConsumeStats {
     level: u64,
 }
 
+#[derive(Serialize)]
+struct ConsumeStats {
+    lag: u64,
+    queues: Vec<QueueLag>,
+}
+
 impl BrokerConsumeStats {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let brokers = self.of.brokers(session).await?;
+        let mut queues = queue_lags(session).await?;
+        queues.retain(|queue| brokers.contains(&queue.broker) && queue.lag >= self.level);
+
         let header = [
             "topic",
             "consumer group",
@@ -281,44 +311,21 @@ impl BrokerConsumeStats {
             heading("last time (UTC)"),
         ];
         let mut rows = Rows::new(header);
-        let mut json = Vec::new();
-        let mut total = 0;
-        let groups = consumer_group::groups(session).await?;
-        let bar = progress::bar("consumer groups", groups.len() as u64);
-        for group in groups {
-            let queues = consumer_group::queues(session, &group.group, None).await?;
-            let wanted = |queue: &&QueueProgress| {
-                brokers.contains(&queue.broker_name) && consumer_group::lag(queue) >= self.level
-            };
-            for queue in queues.iter().filter(wanted) {
-                let lag = consumer_group::lag(queue);
-                total += lag;
-                rows.push([
-                    queue.topic.clone(),
-                    group.group.clone(),
-                    queue.broker_name.clone(),
-                    queue.queue_id.to_string(),
-                    queue.max_offset.to_string(),
-                    queue.committed_offset.to_string(),
-                    lag.to_string(),
-                    format_time(queue.last_consumed_ms),
-                ]);
-                json.push(json!({
-                    "topic": queue.topic,
-                    "group": group.group,
-                    "broker": queue.broker_name,
-                    "queue": queue.queue_id,
-                    "max_offset": queue.max_offset,
-                    "committed_offset": queue.committed_offset,
-                    "lag": lag,
-                    "last_consumed_ms": queue.last_consumed_ms,
-                }));
-            }
-            bar.inc(1);
+        for queue in &queues {
+            rows.push([
+                queue.topic.clone(),
+                queue.group.clone(),
+                queue.broker.clone(),
+                queue.queue.to_string(),
+                queue.max_offset.to_string(),
+                queue.committed_offset.to_string(),
+                queue.lag.to_string(),
+                format_time(queue.last_consumed_ms),
+            ]);
         }
-        bar.finish_and_clear();
-        let report = Report::new(json!({ "lag": total, "queues": json })).rows(rows);
-        Ok(report.line(format!("total lag: {total}")))
+
+        let lag = queues.iter().map(|queue| queue.lag).sum();
+        Ok(Report::new(ConsumeStats { lag, queues }).rows(rows).line(format!("total lag: {lag}")))
     }
 }
 
@@ -338,8 +345,7 @@ mod tests {
 
     #[test]
     fn a_topic_that_nobody_consumes_has_a_line_too() {
-        let lines = BTreeMap::from([(("t".to_owned(), String::new()), Line::default())]);
-        let text = report(&lines).text();
+        let text = report(vec![Line { topic: "t".to_owned(), ..Line::default() }]).text();
         assert!(text.contains("0.00") && text.contains("accumulation"), "{text}");
     }
 }

@@ -1,17 +1,31 @@
 //! The advertised addresses that nodes have failed to reach, as `clusterList` shows them.
 
 use proto::admin::{AddressProbe, UnreachedAddress};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-pub(super) fn as_json(unreached: &UnreachedAddress) -> Value {
-    let attempt = |probe: &AddressProbe| {
-        json!({
-            "from_node_id": Some(probe.from_node_id).filter(|id| *id != 0),
-            "problem": Some(&probe.problem).filter(|problem| !problem.is_empty()),
-        })
-    };
-    let attempts: Value = unreached.probes.iter().map(attempt).collect();
-    json!({ "address": unreached.address, "attempts": attempts })
+#[derive(Serialize)]
+pub(super) struct Unreached<'a> {
+    address: &'a str,
+    attempts: Vec<Attempt<'a>>,
+}
+
+#[derive(Serialize)]
+struct Attempt<'a> {
+    from_node_id: Option<u64>,
+    problem: Option<&'a String>,
+}
+
+impl<'a> Unreached<'a> {
+    pub(super) fn of(unreached: &'a UnreachedAddress) -> Self {
+        let attempt = |probe: &'a AddressProbe| Attempt {
+            from_node_id: Some(probe.from_node_id).filter(|id| *id != 0),
+            problem: Some(&probe.problem).filter(|problem| !problem.is_empty()),
+        };
+        Self {
+            address: &unreached.address,
+            attempts: unreached.probes.iter().map(attempt).collect(),
+        }
+    }
 }
 
 /// A summary, and a line for each node that has tried.

@@ -1,12 +1,14 @@
 //! Reports the deletion of a topic or a consumer group, and counts the messages that `apply` would lose.
 
+use std::collections::BTreeMap;
+
 use proto::admin::{MessageCount, PreviewDeletionRequest, message_count::Kind};
 use proto::operation::add_count;
 use raftmq_admin::Summary;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::{
-    admin::{operation, session::Session},
+    admin::{brokers::outputs::Count, operation, session::Session},
     failure::Failure,
     output::Report,
 };
@@ -31,40 +33,63 @@ impl Deletion<'_> {
     }
 }
 
+#[derive(Serialize)]
+struct Planned<'a> {
+    #[serde(flatten)]
+    subject: BTreeMap<&'a str, &'a str>,
+    dry_run: bool,
+    action: &'a str,
+    #[serde(flatten)]
+    effects: Option<Effects<'a>>,
+}
+
+#[derive(Serialize)]
+struct Effects<'a> {
+    messages: u64,
+    lost: Vec<Count<'a>>,
+    staying: Vec<Count<'a>>,
+}
+
+#[derive(Serialize)]
+struct Done<'a> {
+    #[serde(flatten)]
+    subject: BTreeMap<&'a str, &'a str>,
+    done: &'a str,
+}
+
 /// `noun` is the kind of `name` in the text, and `key` in the JSON.
 pub(crate) fn report(summary: &Summary, noun: &str, key: &str, name: &str) -> Report {
-    let report = match (summary.is_plan(), summary.is_absent()) {
-        (true, true) => Report::new(json!({ "dry_run": true, "action": "none", key: name }))
-            .line(format!("dry run: {noun} {name} does not exist")),
-        (true, false) => {
-            let mut lost = summary.effects();
-            lost.retain(|item| item.kind() != Kind::Stored);
-            let json = json!({
-                "dry_run": true, "action": "delete", key: name,
-                "messages": summary.count(Kind::Stored, ""),
-                "lost": counts_json(&lost), "staying": counts_json(&summary.staying()),
-            });
-            Report::new(json).line(format!("dry run: would delete {noun} {name}"))
-        }
-        (false, true) => Report::new(json!({ "done": "absent", key: name }))
-            .line(format!("{noun} {name} does not exist"))
-            .note(operation::staying_note(summary)),
-        (false, false) if summary.error().is_some() => Report::new(json!({ "done": "partly", key: name }))
-            .line(format!("{noun} {name} stays on the broker groups that are not done, until you repeat the command"))
-            .note(operation::staying_note(summary)),
-        (false, false) => Report::new(json!({ "done": "deleted", key: name }))
-            .line(format!("{noun} {name} deleted"))
-            .note(operation::staying_note(summary)),
+    let subject = BTreeMap::from([(key, name)]);
+    let report = if !summary.is_plan() {
+        let (done, text) = if summary.is_absent() {
+            ("absent", "does not exist")
+        } else if summary.error().is_some() {
+            ("partly", "stays on the broker groups that are not done, until you repeat the command")
+        } else {
+            ("deleted", "deleted")
+        };
+        let report = Report::new(Done { subject, done }).line(format!("{noun} {name} {text}"));
+        report.note(operation::staying_note(summary))
+    } else if summary.is_absent() {
+        Report::new(Planned { subject, dry_run: true, action: "none", effects: None })
+            .line(format!("dry run: {noun} {name} does not exist"))
+    } else {
+        let all = summary.effects();
+        let staying = summary.staying();
+        let effects = Some(Effects {
+            messages: summary.count(Kind::Stored, ""),
+            lost: all.iter().filter(|item| item.kind() != Kind::Stored).map(counted).collect(),
+            staying: staying.iter().map(counted).collect(),
+        });
+        Report::new(Planned { subject, dry_run: true, action: "delete", effects })
+            .line(format!("dry run: would delete {noun} {name}"))
     };
     operation::report(summary, report)
 }
 
-fn counts_json(counts: &[MessageCount]) -> Value {
-    let as_json = |item: &MessageCount| {
-        let kind = item.kind().as_str_name().to_lowercase();
-        json!({ "kind": kind, "topic": item.topic, "group": item.group, "count": item.count })
-    };
-    counts.iter().map(as_json).collect()
+fn counted(item: &MessageCount) -> Count<'_> {
+    let kind = item.kind().as_str_name().to_lowercase();
+    Count { kind, topic: &item.topic, group: &item.group, count: item.count }
 }
 
 /// The sums over all broker groups. Fails unless each of them responds.

@@ -1,15 +1,21 @@
 //! exportMetadata, exportConfigs.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, ops::Not, path::PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use proto::admin::{LimitedKind, ListAttributesRequest};
-use serde_json::{Value, json};
+use proto::lite::AttributeMap;
+use serde::Serialize;
+use serde_json::Value;
 
 use crate::{
     admin::{
-        brokers::{broker_config, quotas},
+        brokers::{
+            broker_config,
+            outputs::NodeErrors,
+            quotas::{self, QuotaEntry},
+        },
         consumers::consumer_group,
         session::Session,
         topics::{dedup, queue_counts, topic, unread},
@@ -25,85 +31,100 @@ pub(crate) struct Export {
     path: Option<PathBuf>,
 }
 
+#[derive(Serialize)]
+struct File {
+    topics: Vec<Entry>,
+    groups: Vec<Entry>,
+    quotas: Vec<QuotaEntry>,
+}
+
+/// A topic or a consumer group as its own commands print it, with the settings that they omit.
+#[derive(Default, Serialize)]
+struct Entry {
+    #[serde(flatten)]
+    settings: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attributes: Option<AttributeMap>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dedup: Option<Value>,
+    #[serde(skip_serializing_if = "Not::not")]
+    expire_unread: bool,
+}
+
+fn entries(list: impl Serialize) -> Result<Vec<Entry>> {
+    let list: Vec<Value> = serde_json::from_value(serde_json::to_value(list)?)?;
+    Ok(list.into_iter().map(|settings| Entry { settings, ..Entry::default() }).collect())
+}
+
+/// The text goes through a `Value`, which sorts the keys as in the output of `--json`.
+fn pretty(output: impl Serialize) -> Result<String> {
+    Ok(format!("{:#}", serde_json::to_value(output)?))
+}
+
 impl Export {
     /// Topics, consumer groups and quotas, as JSON.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let topics = topic::list(session).await?;
-        let groups = consumer_group::all_settings(session).await?;
-        let quotas = quotas::list_quotas(session).await?;
-        let mut all = json!({
-            "topics": topics.json()["topics"],
-            "groups": groups,
-            "quotas": quotas.json()["quotas"],
-        });
+        let mut all = File {
+            topics: entries(&topic::list(session).await?.json()["topics"])?,
+            groups: entries(consumer_group::all_settings(session).await?)?,
+            quotas: quotas::list(session).await?.into_iter().map(quotas::entry).collect(),
+        };
         add_attributes(session, &mut all).await?;
-        add_host_settings(session, &mut all).await?;
+        add_host_settings(session, &mut all.topics).await?;
+
+        let report = Report::new(&all);
+        let text = pretty(&all)?;
         let Some(path) = self.path else {
-            return Ok(Report::new(all.clone()).document(&format!("{all:#}")));
+            return Ok(report.document(&text));
         };
         if path.as_os_str().as_encoded_bytes().ends_with(b"/") {
             std::fs::create_dir_all(&path).with_context(|| format!("create {}", path.display()))?;
         }
         let path = if path.is_dir() { path.join("metadata.json") } else { path };
-        let text = format!("{all:#}\n");
-        std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
-        let count = |key: &str| all[key].as_array().map_or(0, Vec::len);
-        let summary = format!(
+        std::fs::write(&path, text + "\n").with_context(|| format!("write {}", path.display()))?;
+        Ok(report.line(format!(
             "{} topics, {} consumer groups and {} quotas written to {}",
-            count("topics"),
-            count("groups"),
-            count("quotas"),
+            all.topics.len(),
+            all.groups.len(),
+            all.quotas.len(),
             path.display()
-        );
-        Ok(Report::new(all).line(summary))
+        )))
     }
 }
 
 /// Adds the deduplication and `expire_unread` to the topics that have them.
-async fn add_host_settings(session: &Session, all: &mut Value) -> Result<()> {
+async fn add_host_settings(session: &Session, topics: &mut [Entry]) -> Result<()> {
     let mut by_name = BTreeMap::<_, Vec<_>>::new();
     for host in queue_counts::list(session, "").await? {
         by_name.entry(host.topic.clone()).or_default().push(host);
     }
 
-    for entry in all["topics"].as_array_mut().into_iter().flatten() {
-        let Some(hosts) = entry["name"].as_str().and_then(|name| by_name.get(name)) else {
+    for entry in topics {
+        let Some(hosts) = entry.settings["name"].as_str().and_then(|name| by_name.get(name)) else {
             continue;
         };
-        if let Some(settings) =
-            hosts.iter().rev().find_map(|host| host.keys.as_ref()?.deduplication.as_ref())
-        {
-            entry["dedup"] = dedup::as_json(settings);
-        }
+        let dedup = hosts.iter().rev().find_map(|host| host.keys.as_ref()?.deduplication.as_ref());
+        entry.dedup = dedup.map(dedup::as_json).map(serde_json::to_value).transpose()?;
         // The file has one value for all broker groups, and an import must not widen a loss.
-        if hosts.iter().all(unread::expires) {
-            entry["expire_unread"] = true.into();
-        }
+        entry.expire_unread = hosts.iter().all(unread::expires);
     }
     Ok(())
 }
 
 /// Adds the lite and priority attributes to the topics and groups that have any.
-async fn add_attributes(session: &Session, all: &mut Value) -> Result<()> {
-    let request = ListAttributesRequest::default();
-    let listed = session.partial(request);
-    let listed = listed.await?;
+async fn add_attributes(session: &Session, all: &mut File) -> Result<()> {
+    let listed = session.partial(ListAttributesRequest::default()).await?;
     Failure::of(listed.error)?;
 
-    for (kind, list, key) in
-        [(LimitedKind::Topic, "topics", "name"), (LimitedKind::Group, "groups", "group")]
-    {
-        let set = listed
-            .attributes
-            .iter()
-            .filter(|attribute| attribute.kind() == kind && !attribute.values.is_empty());
-        let by_name: BTreeMap<_, _> =
-            set.map(|attribute| (attribute.name.as_str(), &attribute.values)).collect();
-        for entry in all[list].as_array_mut().into_iter().flatten() {
-            if let Some(values) = entry[key].as_str().and_then(|name| by_name.get(name)) {
-                entry["attributes"] = json!(BTreeMap::from_iter(*values));
-            }
-        }
+    let set = listed.attributes.iter().filter(|attribute| !attribute.values.is_empty());
+    let by_name: BTreeMap<_, _> =
+        set.map(|one| ((one.kind(), one.name.as_str()), &one.values)).collect();
+    let values = |kind, name: &Value| by_name.get(&(kind, name.as_str()?)).copied().cloned();
+    for topic in &mut all.topics {
+        topic.attributes = values(LimitedKind::Topic, &topic.settings["name"]);
+    }
+    for group in &mut all.groups {
+        group.attributes = values(LimitedKind::Group, &group.settings["group"]);
     }
     Ok(())
 }
@@ -119,12 +140,12 @@ pub(crate) struct Configs {
 
 impl Configs {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let settings = self.settings.run(session).await?;
-        if let Some(why) = settings.failure() {
-            anyhow::bail!("nothing was exported: {why}");
-        }
-        let report = Report::new(settings.json().clone());
-        let text = format!("{:#}", settings.json());
+        let mut errors = NodeErrors::default();
+        let settings = self.settings.fetch(session, &mut errors).await?;
+        ensure!(errors.0.is_empty(), "nothing was exported: {}", errors.0.join("; "));
+
+        let report = Report::new(&settings);
+        let text = pretty(&settings)?;
         let Some(directory) = self.directory else { return Ok(report.document(&text)) };
         let path = directory.join("configs.json");
         std::fs::create_dir_all(&directory)

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::{
     file::{ImportedTopic, Metadata},
@@ -77,6 +78,32 @@ fn parse(text: &str) -> Result<Metadata> {
     }
 }
 
+#[derive(Serialize)]
+struct Imported<'a, S> {
+    dry_run: bool,
+    topics: Vec<TopicOutcome<'a>>,
+    groups: Vec<GroupOutcome<S>>,
+    system: &'a [String],
+    not_imported: &'a [String],
+}
+
+#[derive(Serialize)]
+struct TopicOutcome<'a> {
+    name: &'a str,
+    message_type: String,
+    permission: String,
+    queues_per_broker: u32,
+    retention_ms: u64,
+    status: &'a str,
+}
+
+#[derive(Serialize)]
+struct GroupOutcome<S> {
+    #[serde(flatten)]
+    settings: S,
+    status: &'static str,
+}
+
 fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
     let mut topic_rows = Rows::new(["topic", "message type", "permission", "queues", "status"]);
     let mut topics = Vec::new();
@@ -85,14 +112,14 @@ fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
     {
         let kind = attributes::describe(&config.accepts);
         let permission = lookup::permission_name(config.permission);
-        topics.push(json!({
-            "name": config.topic,
-            "message_type": kind,
-            "permission": permission,
-            "queues_per_broker": config.queues,
-            "retention_ms": retention_ms,
-            "status": status.name(),
-        }));
+        topics.push(TopicOutcome {
+            name: &config.topic,
+            message_type: kind.clone(),
+            permission: permission.clone(),
+            queues_per_broker: config.queues,
+            retention_ms: *retention_ms,
+            status: status.name(),
+        });
         let counts = placement.iter().map(|share| share.queues.to_string());
         let is_even = placement.iter().all(|share| share.queues == config.queues);
         let queues = if is_even {
@@ -105,9 +132,8 @@ fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
     let mut group_rows = Rows::new(["consumer group", "enabled", "orderly", "retries", "status"]);
     let mut groups = Vec::new();
     for (config, status) in file.groups.iter().zip(&plan.groups) {
-        let mut json = consumer_group::settings_json(config);
-        json["status"] = status.name().into();
-        groups.push(json);
+        let settings = consumer_group::settings_json(config);
+        groups.push(GroupOutcome { settings, status: status.name() });
         group_rows.push([
             config.group.clone(),
             (!config.disabled).to_string(),
@@ -116,20 +142,16 @@ fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
             status.name().into(),
         ]);
     }
-    let mut report = Report::new(json!({
-        "dry_run": dry_run,
-        "topics": topics,
-        "groups": groups,
-        "system": file.system,
-        "not_imported": file.not_imported,
-    }));
-    report = report.rows(topic_rows).line("").rows(group_rows);
+
+    let Metadata { system, not_imported, .. } = file;
+    let output = Imported { dry_run, topics, groups, system, not_imported };
+    let mut report = Report::new(output).rows(topic_rows).line("").rows(group_rows);
     report = plan.limits.iter().fold(report, Report::line);
-    for note in &file.not_imported {
+    for note in not_imported {
         report = report.line(format!("not imported: {note}"));
     }
-    if !file.system.is_empty() {
-        report = report.line(format!("system topics and groups skipped: {}", file.system.len()));
+    if !system.is_empty() {
+        report = report.line(format!("system topics and groups skipped: {}", system.len()));
     }
     let count = |all: &[Status], status| all.iter().filter(|other| **other == status).count();
     let differing = count(&plan.topics, Status::Differs) + count(&plan.groups, Status::Differs);

@@ -8,14 +8,13 @@ use proto::{
     placement::DedupRule,
     v2::Permission,
 };
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use super::{
     file::{ImportedTopic, Metadata},
     rocketmq_metadata::{MAX_RETRIES, is_system_topic},
 };
-use crate::admin::{consumers::backoff, topics::attributes};
+use crate::admin::{brokers::quotas::QuotaEntry, consumers::backoff, topics::attributes};
 
 #[derive(Deserialize)]
 struct File {
@@ -94,13 +93,19 @@ enum RetryPolicy {
     Exponential { initial_ms: u64, max_ms: u64, multiplier: u32 },
 }
 
-#[derive(Deserialize)]
-#[serde(expecting = "a quota")]
-struct QuotaEntry {
-    of: String,
-    name: String,
-    messages_per_second: u64,
-    bytes_per_second: u64,
+/// A retry policy in RocketMQ's JSON, which is the form that `backoff` validates.
+#[derive(Serialize)]
+#[serde(tag = "type", rename_all = "UPPERCASE", rename_all_fields = "camelCase")]
+enum RocketMqPolicy {
+    Customized { customized_retry_policy: Parameters },
+    Exponential { exponential_retry_policy: Parameters },
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Parameters {
+    Delays { next: Vec<u64> },
+    Growth { initial: u64, max: u64, multiplier: u32 },
 }
 
 impl Metadata {
@@ -180,15 +185,14 @@ impl Metadata {
         let policy = match entry.retry_policy {
             RetryPolicy::Delays(next) => {
                 let next = if next.is_empty() { backoff::DEFAULT_MS.to_vec() } else { next };
-                json!({ "type": "CUSTOMIZED", "customizedRetryPolicy": { "next": next } })
+                RocketMqPolicy::Customized { customized_retry_policy: Parameters::Delays { next } }
             }
             RetryPolicy::Exponential { initial_ms, max_ms, multiplier } => {
-                let policy =
-                    json!({ "initial": initial_ms, "max": max_ms, "multiplier": multiplier });
-                json!({ "type": "EXPONENTIAL", "exponentialRetryPolicy": policy })
+                let growth = Parameters::Growth { initial: initial_ms, max: max_ms, multiplier };
+                RocketMqPolicy::Exponential { exponential_retry_policy: growth }
             }
         };
-        let (backoff_ms, exponential_backoff) = backoff::parse(&policy.to_string())?;
+        let (backoff_ms, exponential_backoff) = backoff::parse(&serde_json::to_string(&policy)?)?;
         let values = AllGroupAttributes::parse(&entry.attributes)?.to_map();
         self.add_attributes(LimitedKind::Group, &entry.group, values);
         let enabled = [
