@@ -8,11 +8,10 @@ use proto::{
     address::split_address,
     admin::{GroupStatus, NodeStatus, TransferLeaderRequest},
 };
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     admin::session::Session,
-    failure::Failure,
     output::{Report, Rows},
 };
 
@@ -35,44 +34,47 @@ struct PlannedTransfer {
     to_host: String,
 }
 
+#[derive(Serialize)]
+struct Moves<'a> {
+    moves: &'a [Move],
+}
+
+#[derive(Serialize)]
+struct Move {
+    broker: String,
+    node_id: u64,
+    result: String,
+}
+
 impl Balance {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let mut groups = session.broker_groups().await?;
         groups.retain(|group| self.cluster.as_ref().is_none_or(|name| group.cluster == *name));
-        let moves = plan(&groups);
+
         let mut rows = Rows::new(["broker", "from", "to", "node", "result"]);
-        let mut json = Vec::new();
-        for wanted in &moves {
+        let mut moves = Vec::new();
+        for PlannedTransfer { broker, to, from_host, to_host } in plan(&groups) {
             let result = if self.dry_run {
                 "would lead".to_owned()
             } else {
                 // A failed transfer does not stop the others.
-                match transfer(session, wanted).await {
-                    Ok(leader) => format!("node {leader} leads"),
+                let request = TransferLeaderRequest { broker_name: broker.clone(), node_id: to };
+                match session.call(request).await {
+                    Ok(response) => format!("node {} leads", response.leader_id),
                     Err(failure) => failure.to_string(),
                 }
             };
-            json.push(json!({ "broker": wanted.broker, "node_id": wanted.to, "result": result }));
-            rows.push([
-                wanted.broker.clone(),
-                wanted.from_host.clone(),
-                wanted.to_host.clone(),
-                wanted.to.to_string(),
-                result,
-            ]);
+            rows.push([broker.clone(), from_host, to_host, to.to_string(), result.clone()]);
+            moves.push(Move { broker, node_id: to, result });
         }
-        let report = Report::new(json!({ "moves": json }));
+
+        let report = Report::new(Moves { moves: &moves });
         Ok(if moves.is_empty() {
             report.line("leadership is spread as evenly as it can be")
         } else {
             report.rows(rows)
         })
     }
-}
-
-async fn transfer(session: &Session, wanted: &PlannedTransfer) -> Result<u64, Failure> {
-    let request = TransferLeaderRequest { broker_name: wanted.broker.clone(), node_id: wanted.to };
-    Ok(session.call(request).await?.leader_id)
 }
 
 /// Plans transfers until no host leads two groups more than another host that could lead one of

@@ -12,56 +12,43 @@ use crate::{admin::session::Session, failure::Failure};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(crate) struct CatchUp<'a> {
-    session: &'a Session,
-    broker: &'a BrokerName,
+/// Returns once the replica has caught up. Keeps waiting while the group has no leader.
+pub(super) async fn wait(
+    session: &Session,
+    broker: &BrokerName,
     node: u64,
     deadline: Instant,
+) -> Result<()> {
+    let mut bar = None;
+    loop {
+        let seen = match raft_status::fetch(session, broker).await {
+            Ok(status) => {
+                let Some(peer) = status.members.into_iter().find(|peer| is_node(peer, node)) else {
+                    bail!(Failure::Rejected(format!("node {node} is not a member of {broker}")));
+                };
+                Some(peer)
+            }
+            Err(failure @ Failure::Rejected(_)) => bail!(failure),
+            Err(Failure::NotDone(_) | Failure::Unknown(_) | Failure::Partial(_)) => None,
+        };
+        if let Some(peer) = &seen {
+            if peer.connected && peer.eta_ms == Some(0) {
+                return Ok(());
+            }
+            show(bar.get_or_insert_with(|| new_bar(node, peer)), peer);
+        }
+
+        if Instant::now() >= deadline {
+            let lag = seen.and_then(|peer| peer.lag_bytes);
+            let lag = lag.map_or("an unknown number of".to_owned(), |lag| lag.to_string());
+            bail!(Failure::NotDone(format!("node {node} still lags by {lag} bytes")));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
-impl<'a> CatchUp<'a> {
-    pub(crate) fn new(
-        session: &'a Session,
-        broker: &'a BrokerName,
-        node: u64,
-        deadline: Instant,
-    ) -> Self {
-        Self { session, broker, node, deadline }
-    }
-
-    /// Returns once the replica has caught up. Keeps waiting while the group has no leader.
-    pub(crate) async fn run(self) -> Result<()> {
-        let mut bar = None;
-        loop {
-            let seen = match raft_status::fetch(self.session, self.broker).await {
-                Ok(status) => {
-                    let mut peers = status.members.into_iter();
-                    let peer =
-                        peers.find(|p| p.node.as_ref().is_some_and(|n| n.node_id == self.node));
-                    let Some(peer) = peer else {
-                        let text = format!("node {} is not a member of {}", self.node, self.broker);
-                        bail!(Failure::Rejected(text));
-                    };
-                    Some(peer)
-                }
-                Err(failure @ Failure::Rejected(_)) => bail!(failure),
-                Err(Failure::NotDone(_) | Failure::Unknown(_) | Failure::Partial(_)) => None,
-            };
-            if let Some(peer) = &seen {
-                if peer.connected && peer.eta_ms == Some(0) {
-                    return Ok(());
-                }
-                show(bar.get_or_insert_with(|| new_bar(self.node, peer)), peer);
-            }
-            if Instant::now() >= self.deadline {
-                let lag = seen.and_then(|peer| peer.lag_bytes);
-                let lag = lag.map_or("an unknown number of".to_owned(), |lag| lag.to_string());
-                let text = format!("node {} still lags by {lag} bytes", self.node);
-                bail!(Failure::NotDone(text));
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-    }
+pub(super) fn is_node(peer: &PeerStatus, node_id: u64) -> bool {
+    peer.node.as_ref().is_some_and(|node| node.node_id == node_id)
 }
 
 /// The bar is drawn only on a terminal.

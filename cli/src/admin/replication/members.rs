@@ -8,14 +8,17 @@ use proto::{
     BrokerName,
     admin::{
         AddLearner as WireAddLearner, ChangeMembershipRequest, ChangeMembershipResponse,
-        DrainRequest, NodeStatus, PeerStatus, ReplacePeer, UpdatePeer, admin_client::AdminClient,
+        DrainRequest, NodeStatus, ReplacePeer, UpdatePeer, admin_client::AdminClient,
         change_membership_request::Change,
     },
 };
-use serde_json::json;
+use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::{catch_up::CatchUp, raft_status};
+use super::{
+    catch_up,
+    raft_status::{self, Addresses},
+};
 use crate::{
     admin::{
         session::{
@@ -64,10 +67,10 @@ impl AddLearner {
         let changed = apply(session, broker, change).await?;
         let mut text = format!("broker {broker}: node {node_id} is a learner");
         if self.watch {
-            CatchUp::new(session, broker, node_id, self.catch_up.deadline()).run().await?;
+            catch_up::wait(session, broker, node_id, self.catch_up.deadline()).await?;
             text.push_str(" and has caught up");
         }
-        Ok(report(broker, "added", node_id, &changed, text))
+        Ok(report(broker, "added", node_id, changed, text))
     }
 }
 
@@ -96,7 +99,7 @@ impl Promote {
             apply(session, broker, change).await?
         };
         let text = format!("broker {broker}: node {node} votes");
-        Ok(report(broker, "promoted", node, &changed, text))
+        Ok(report(broker, "promoted", node, changed, text))
     }
 }
 
@@ -126,7 +129,7 @@ impl RemovalArgs {
         self.confirmation.get(&format!("broker {broker}, node {node}: {}", texts.question))?;
         let changed = apply(session, broker, change).await?;
         let text = format!("broker {broker}: node {node} {}", texts.then);
-        Ok(report(broker, texts.done, node, &changed, text))
+        Ok(report(broker, texts.done, node, changed, text))
     }
 }
 
@@ -139,8 +142,7 @@ pub(crate) struct Demote {
 impl Demote {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let question = "demote it to a learner";
-        let done = "demoted";
-        let texts = RemovalTexts { question, done, then: "is a learner now" };
+        let texts = RemovalTexts { question, done: "demoted", then: "is a learner now" };
         let change = Change::Demote(self.args.node_id);
         self.args.run(session, change, texts).await
     }
@@ -189,18 +191,15 @@ impl Replace {
             "remove node {old} from broker {broker} permanently, once node {with} has caught up"
         ))?;
         let status = raft_status::fetch(session, broker).await?;
-        let is_with = |peer: &PeerStatus| peer.node.as_ref().is_some_and(|n| n.node_id == with);
-        if !status.members.iter().any(is_with) {
-            let node_id = with;
-            let raft_address = String::new();
-            let add = Change::AddLearner(WireAddLearner { node_id, raft_address });
-            apply(session, broker, add).await?;
+        if !status.members.iter().any(|peer| catch_up::is_node(peer, with)) {
+            let learner = WireAddLearner { node_id: with, raft_address: String::new() };
+            apply(session, broker, Change::AddLearner(learner)).await?;
         }
         let swap = Change::Replace(ReplacePeer { old, with });
         let deadline = self.catch_up.deadline();
         let changed = apply_when_caught_up(session, broker, with, swap, deadline).await?;
         let text = format!("broker {broker}: node {with} has replaced node {old}");
-        Ok(report(broker, "replaced", old, &changed, text))
+        Ok(report(broker, "replaced", old, changed, text))
     }
 }
 
@@ -224,7 +223,7 @@ impl Update {
         let update = Change::Update(UpdatePeer { node_id, raft_address });
         let changed = apply(session, broker, update).await?;
         let text = format!("broker {broker}: node {node_id} is at {}", self.raft_address);
-        Ok(report(broker, "updated", node_id, &changed, text))
+        Ok(report(broker, "updated", node_id, changed, text))
     }
 }
 
@@ -238,6 +237,13 @@ pub(crate) struct Drain {
     /// Ends the drain, so that the node may lead again.
     #[arg(long = "off")]
     off: bool,
+}
+
+#[derive(Serialize)]
+struct Drained<'a> {
+    broker: &'a str,
+    node_id: u64,
+    drained: bool,
 }
 
 impl Drain {
@@ -260,9 +266,9 @@ impl Drain {
         let response =
             response.map_err(|status| Failure::of_status(&status, address))?.into_inner();
         Failure::of(response.error)?;
-        let json = json!({ "broker": broker.as_str(), "node_id": node_id, "drained": on });
+        let output = Drained { broker: broker.as_str(), node_id, drained: on };
         let says = if on { "is drained: it does not lead" } else { "may lead again" };
-        Ok(Report::new(json).line(format!("broker {broker}: node {node_id} {says}")))
+        Ok(Report::new(output).line(format!("broker {broker}: node {node_id} {says}")))
     }
 }
 
@@ -278,9 +284,7 @@ async fn apply(
     change: Change,
 ) -> Result<ChangeMembershipResponse, Failure> {
     let broker_name = broker.to_string();
-    let request = ChangeMembershipRequest { broker_name, change: Some(change) };
-    let response = session.call(request).await?;
-    Ok(response)
+    session.call(ChangeMembershipRequest { broker_name, change: Some(change) }).await
 }
 
 /// Waits for `node` to catch up and applies a change, with retries. Each retry resumes the previous
@@ -293,7 +297,7 @@ async fn apply_when_caught_up(
     deadline: Instant,
 ) -> Result<ChangeMembershipResponse> {
     loop {
-        CatchUp::new(session, broker, node, deadline).run().await?;
+        catch_up::wait(session, broker, node, deadline).await?;
         match apply(session, broker, change.clone()).await {
             Ok(changed) => return Ok(changed),
             Err(failure @ Failure::Rejected(_)) => return Err(failure.into()),
@@ -303,27 +307,35 @@ async fn apply_when_caught_up(
     }
 }
 
+#[derive(Serialize)]
+struct Changed<'a> {
+    broker: &'a str,
+    done: &'a str,
+    node_id: u64,
+    members: Vec<Member>,
+    survives: &'a str,
+}
+
+#[derive(Serialize)]
+struct Member {
+    #[serde(flatten)]
+    node: Addresses,
+    voter: bool,
+}
+
 fn report(
     broker: &BrokerName,
     done: &str,
-    node: u64,
-    changed: &ChangeMembershipResponse,
+    node_id: u64,
+    changed: ChangeMembershipResponse,
     text: String,
 ) -> Report {
-    let member = |node: &NodeStatus| {
-        json!({
-            "node_id": node.node_id,
-            "raft_address": node.raft_address,
-            "client_address": node.client_address,
-            "voter": node.voter,
-        })
-    };
-    let json = json!({
-        "broker": broker.as_str(),
-        "done": done,
-        "node_id": node,
-        "members": changed.members.iter().map(member).collect::<Vec<_>>(),
-        "survives": changed.survives,
-    });
-    Report::new(json).line(text).line(changed.survives.clone())
+    let mut members = Vec::new();
+    for NodeStatus { node_id, raft_address, client_address, voter } in changed.members {
+        members.push(Member { node: Addresses { node_id, raft_address, client_address }, voter });
+    }
+
+    let survives = &changed.survives;
+    let output = Changed { broker: broker.as_str(), done, node_id, members, survives };
+    Report::new(output).line(text).line(survives)
 }

@@ -9,10 +9,10 @@ use proto::{
     BrokerName,
     admin::{
         GroupStatus, NodeStatus, PeerStatus, RaftStatusRequest, RaftStatusResponse,
-        SnapshotProgress,
+        SnapshotProgress, WaitingNode,
     },
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::{
     admin::{
@@ -32,6 +32,62 @@ pub(crate) struct Status {
     group: BrokerArg,
 }
 
+#[derive(Serialize)]
+struct RaftStatus<'a> {
+    broker: &'a str,
+    term: u64,
+    leader_id: u64,
+    last_index: u64,
+    members: Vec<Member<'a>>,
+    waiting: Vec<Addresses>,
+    change: &'a str,
+    survives: &'a str,
+}
+
+#[derive(Serialize)]
+pub(super) struct Addresses {
+    pub(super) node_id: u64,
+    pub(super) raft_address: String,
+    pub(super) client_address: String,
+}
+
+#[derive(Serialize)]
+struct Member<'a> {
+    #[serde(flatten)]
+    node: Addresses,
+    role: &'a str,
+    #[serde(flatten, with = "PeerFields")]
+    peer: &'a PeerStatus,
+    round_trip_ms: Option<f64>,
+    snapshot: Option<Snapshot>,
+}
+
+#[derive(Serialize)]
+#[serde(remote = "PeerStatus")]
+struct PeerFields {
+    matched_index: Option<u64>,
+    lag_entries: Option<u64>,
+    lag_bytes: Option<u64>,
+    bytes_per_second: u64,
+    eta_ms: Option<u64>,
+    last_contact_ms: Option<u64>,
+    connected: bool,
+    drained: bool,
+}
+
+#[derive(Serialize)]
+struct Snapshot(#[serde(with = "SnapshotFields")] SnapshotProgress);
+
+#[derive(Serialize)]
+#[serde(remote = "SnapshotProgress")]
+struct SnapshotFields {
+    sent_bytes: u64,
+    total_bytes: u64,
+    spared_bytes: u64,
+    bytes_per_second: u64,
+    eta_ms: Option<u64>,
+}
+
 impl Status {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let status = fetch(session, &self.group.broker).await;
@@ -46,53 +102,60 @@ impl Status {
         }
         let status = status?;
         let measured = measured(session, &self.group.broker, &status).await.unwrap_or_default();
-        let header = [
-            "node",
-            "role",
-            "raft address",
-            "matched",
-            "lag",
-            "rate",
-            "eta",
-            "heard",
-            "round trip",
-            "",
-        ];
-        let mut rows = Rows::new(header);
-        for peer in &status.members {
-            let node = peer.node.clone().unwrap_or_default();
-            rows.push([
-                node.node_id.to_string(),
-                role(&status, &measured, &node).to_owned(),
-                node.raft_address.clone(),
-                known(peer.matched_index),
-                lag(peer),
-                format!("{}/s", bytes(peer.bytes_per_second)),
-                peer.eta_ms.map_or("-".to_owned(), seconds),
-                peer.last_contact_ms
-                    .map_or("never".to_owned(), |ms| format!("{} ago", seconds(ms))),
-                measured
-                    .round_trips
-                    .get(&node.node_id)
-                    .map_or("-".to_owned(), |ms| format!("{ms:.1} ms")),
-                state(peer),
-            ]);
+        let members: Vec<_> =
+            status.members.iter().map(|peer| member(&status, &measured, peer)).collect();
+        let rows = rows(&members);
+
+        let mut waiting = Vec::new();
+        let mut notes = Vec::new();
+        for WaitingNode { node_id, raft_address, client_address } in status.waiting.clone() {
+            notes.push(format!("node {node_id} at {raft_address} waits to be added"));
+            waiting.push(Addresses { node_id, raft_address, client_address });
         }
-        let json = as_json(&self.group.broker, &status, &measured);
-        let mut report = Report::new(json).line(format!(
-            "broker {}, term {}, last entry {}: {}",
-            self.group.broker, status.term, status.last_index, status.survives
-        ));
-        if !status.change.is_empty() {
-            report = report.line(format!("in progress: {}", status.change));
+
+        let broker = self.group.broker.as_str();
+        let RaftStatusResponse { term, leader_id, last_index, ref change, ref survives, .. } =
+            status;
+        let output =
+            RaftStatus { broker, term, leader_id, last_index, members, waiting, change, survives };
+        let mut report = Report::new(output)
+            .line(format!("broker {broker}, term {term}, last entry {last_index}: {survives}"));
+        if !change.is_empty() {
+            report = report.line(format!("in progress: {change}"));
         }
-        report = report.rows(rows);
-        for one in &status.waiting {
-            let text = format!("node {} at {} waits to be added", one.node_id, one.raft_address);
-            report = report.line(text);
-        }
-        Ok(report)
+        Ok(notes.into_iter().fold(report.rows(rows), Report::line))
     }
+}
+
+fn rows(members: &[Member<'_>]) -> Rows {
+    let header = [
+        "node",
+        "role",
+        "raft address",
+        "matched",
+        "lag",
+        "rate",
+        "eta",
+        "heard",
+        "round trip",
+        "",
+    ];
+    let mut rows = Rows::new(header);
+    for Member { node, role, peer, round_trip_ms, .. } in members {
+        rows.push([
+            node.node_id.to_string(),
+            (*role).to_owned(),
+            node.raft_address.clone(),
+            known(peer.matched_index),
+            lag(peer),
+            format!("{}/s", bytes(peer.bytes_per_second)),
+            peer.eta_ms.map_or("-".to_owned(), seconds),
+            peer.last_contact_ms.map_or("never".to_owned(), |ms| format!("{} ago", seconds(ms))),
+            round_trip_ms.map_or("-".to_owned(), |ms| format!("{ms:.1} ms")),
+            state(peer),
+        ]);
+    }
+    rows
 }
 
 /// What the leader's runtime table adds to its status.
@@ -112,11 +175,8 @@ async fn measured(
     let groups = session.broker_groups().await.ok()?;
     let group = groups.iter().find(|group| group.broker_name == broker.as_str())?;
     let leader = nodes::nodes(group).find(|node| node.node_id == status.leader_id)?;
-    let runtime = stats::stats(session, &leader).await.ok()?.runtime;
-    let list = |key: &str| {
-        let entry = runtime.iter().find(|entry| entry.key == key);
-        entry.map_or("", |entry| &entry.value).split(',')
-    };
+    let runtime = stats::runtime(session, &leader).await.ok()?;
+    let list = |key: &str| runtime.get(key).map_or("", String::as_str).split(',');
     let round_trips = list("raftRoundTripMicros").filter_map(|pair| {
         let (id, micros) = pair.split_once('=')?;
         Some((id.parse().ok()?, micros.parse::<f64>().ok()? / 1e3))
@@ -125,42 +185,50 @@ async fn measured(
     Some(LeaderView { round_trips: round_trips.collect(), standbys: standbys.collect() })
 }
 
+#[derive(Serialize)]
+struct Leaderless<'a> {
+    broker: &'a str,
+    leader_id: u64,
+    members: Vec<LocalState<'a>>,
+}
+
+#[derive(Serialize)]
+struct LocalState<'a> {
+    node_id: u64,
+    client_address: &'a str,
+    connected: bool,
+    term: Option<u64>,
+    last_index: Option<u64>,
+    committed_index: Option<u64>,
+}
+
 /// Reports each node's local state, with advice on restoring a quorum.
 async fn without_leader(session: &Session, group: &GroupStatus) -> Report {
     let nodes: Vec<_> = nodes::nodes(group).collect();
-    let responses = join_all(nodes.iter().map(|node| stats::stats(session, node))).await;
+    let responses = join_all(nodes.iter().map(|node| stats::runtime(session, node))).await;
     let mut rows = Rows::new(["node", "address", "state", "term", "last entry", "committed"]);
     let mut members = Vec::new();
     for (node, response) in nodes.iter().zip(responses) {
-        let [term, last, committed] = ["raftTerm", "raftLast", "raftCommitted"].map(|key| {
-            response
-                .as_ref()
-                .ok()?
-                .runtime
-                .iter()
-                .find(|entry| entry.key == key)?
-                .value
-                .parse()
-                .ok()
-        });
-        let state = if response.is_ok() { "up" } else { "down" };
+        let number = |key: &str| response.as_ref().ok()?.get(key)?.parse().ok();
+        let member = LocalState {
+            node_id: node.node_id,
+            client_address: &node.address,
+            connected: response.is_ok(),
+            term: number("raftTerm"),
+            last_index: number("raftLast"),
+            committed_index: number("raftCommitted"),
+        };
         rows.push([
             node.node_id.to_string(),
             node.address.clone(),
-            state.to_owned(),
-            known(term),
-            known(last),
-            known(committed),
+            if member.connected { "up" } else { "down" }.to_owned(),
+            known(member.term),
+            known(member.last_index),
+            known(member.committed_index),
         ]);
-        members.push(json!({
-            "node_id": node.node_id,
-            "client_address": node.address,
-            "connected": response.is_ok(),
-            "term": term,
-            "last_index": last,
-            "committed_index": committed,
-        }));
+        members.push(member);
     }
+
     let voters = group.members.iter().filter(|member| member.voter).count();
     let mut advice = format!(
         "broker {} has no leader: {} of its {voters} voters must be up and reach each other. Start the nodes that are down; if their disks are lost, see docs/operations/restore.md",
@@ -173,8 +241,8 @@ async fn without_leader(session: &Session, group: &GroupStatus) -> Report {
             leader.node_id, leader.address
         );
     }
-    let json = json!({ "broker": group.broker_name, "leader_id": 0, "members": members });
-    Report::new(json).rows(rows).not_done(advice)
+    let output = Leaderless { broker: &group.broker_name, leader_id: 0, members };
+    Report::new(output).rows(rows).not_done(advice)
 }
 
 /// Fetches the status from the leader.
@@ -182,66 +250,28 @@ pub(crate) async fn fetch(
     session: &Session,
     broker: &BrokerName,
 ) -> Result<RaftStatusResponse, Failure> {
-    let request = RaftStatusRequest { broker_name: broker.to_string() };
-    let response = session.call(request).await?;
-    Ok(response)
+    session.call(RaftStatusRequest { broker_name: broker.to_string() }).await
 }
 
-fn as_json(broker: &BrokerName, status: &RaftStatusResponse, measured: &LeaderView) -> Value {
-    let member = |peer: &PeerStatus| {
-        let node = peer.node.clone().unwrap_or_default();
-        json!({
-            "node_id": node.node_id,
-            "role": role(status, measured, &node),
-            "raft_address": node.raft_address,
-            "client_address": node.client_address,
-            "matched_index": peer.matched_index,
-            "lag_entries": peer.lag_entries,
-            "lag_bytes": peer.lag_bytes,
-            "bytes_per_second": peer.bytes_per_second,
-            "eta_ms": peer.eta_ms,
-            "last_contact_ms": peer.last_contact_ms,
-            "round_trip_ms": measured.round_trips.get(&node.node_id),
-            "connected": peer.connected,
-            "drained": peer.drained,
-            "snapshot": peer.snapshot.as_ref().map(|snapshot| json!({
-                "sent_bytes": snapshot.sent_bytes,
-                "total_bytes": snapshot.total_bytes,
-                "spared_bytes": snapshot.spared_bytes,
-                "bytes_per_second": snapshot.bytes_per_second,
-                "eta_ms": snapshot.eta_ms,
-            })),
-        })
-    };
-    let waiting: Vec<Value> = status
-        .waiting
-        .iter()
-        .map(|one| {
-            json!({
-                "node_id": one.node_id,
-                "raft_address": one.raft_address,
-                "client_address": one.client_address,
-            })
-        })
-        .collect();
-    json!({
-        "broker": broker.as_str(),
-        "term": status.term,
-        "leader_id": status.leader_id,
-        "last_index": status.last_index,
-        "members": status.members.iter().map(member).collect::<Vec<_>>(),
-        "waiting": waiting,
-        "change": status.change,
-        "survives": status.survives,
-    })
-}
-
-fn role(status: &RaftStatusResponse, measured: &LeaderView, node: &NodeStatus) -> &'static str {
-    match (node.node_id == status.leader_id, node.voter) {
+fn member<'a>(
+    status: &RaftStatusResponse,
+    measured: &LeaderView,
+    peer: &'a PeerStatus,
+) -> Member<'a> {
+    let NodeStatus { node_id, raft_address, client_address, voter } =
+        peer.node.clone().unwrap_or_default();
+    let role = match (node_id == status.leader_id, voter) {
         (true, _) => "leader",
         (false, true) => "follower",
-        (false, false) if measured.standbys.contains(&node.node_id) => "standby",
+        (false, false) if measured.standbys.contains(&node_id) => "standby",
         (false, false) => "learner",
+    };
+    Member {
+        node: Addresses { node_id, raft_address, client_address },
+        role,
+        peer,
+        round_trip_ms: measured.round_trips.get(&node_id).copied(),
+        snapshot: peer.snapshot.map(Snapshot),
     }
 }
 

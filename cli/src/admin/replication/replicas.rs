@@ -1,7 +1,7 @@
 //! verifyReplicas.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::{iter::zip, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -12,7 +12,7 @@ use proto::{
         MarkRequest, ReadRequest, Segment, read_response::Part, replicas_client::ReplicasClient,
     },
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::raft_status;
 use crate::{
@@ -44,6 +44,37 @@ struct Replica {
     segments: BTreeMap<u64, Segment>,
 }
 
+#[derive(Serialize)]
+struct Verification {
+    equal: bool,
+    brokers: Vec<VerifiedGroup>,
+    differences: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct VerifiedGroup {
+    broker_name: String,
+    index: u64,
+    replicas: Vec<VerifiedReplica>,
+}
+
+#[derive(Serialize)]
+struct VerifiedReplica {
+    node_id: u64,
+    address: String,
+    digest: Option<String>,
+    segments: Vec<Checksum>,
+    differences: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Checksum {
+    base: u64,
+    last_index: u64,
+    crc: String,
+    damage: String,
+}
+
 impl Verify {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let mut groups = session.broker_groups().await?;
@@ -63,44 +94,43 @@ impl Verify {
             let status = raft_status::fetch(session, &group.broker_name.parse()?).await?;
             let nodes = status.members.into_iter().filter_map(|peer| peer.node);
             let known = |id| {
-                group
-                    .members
-                    .iter()
-                    .find(|node| node.node_id == id && !node.client_address.is_empty())
+                let node = group.members.iter().find(|node| node.node_id == id);
+                node.filter(|node| !node.client_address.is_empty())
             };
             group.members =
                 nodes.map(|node| known(node.node_id).cloned().unwrap_or(node)).collect();
             group.leader_id = status.leader_id;
             let (index, replicas) = self.read(&session.operator, group, &read).await?;
             unread_replicas += replicas.iter().filter(|replica| replica.digest.is_err()).count();
+
+            let broker_name = group.broker_name.clone();
             let verdicts = compare(&replicas);
-            for (replica, verdict) in replicas.iter().zip(&verdicts) {
-                let digest = match &replica.digest {
-                    Ok(digest) => digest.clone(),
-                    Err(_) => "-".to_owned(),
-                };
+            let replicas: Vec<_> =
+                zip(replicas, verdicts).map(|(one, verdict)| verified(one, verdict)).collect();
+            for VerifiedReplica { node_id, address, digest, segments, differences: verdict } in
+                &replicas
+            {
                 rows.push([
-                    group.broker_name.clone(),
-                    replica.node.to_string(),
-                    replica.address.clone(),
+                    broker_name.clone(),
+                    node_id.to_string(),
+                    address.clone(),
                     index.to_string(),
-                    digest,
-                    replica.segments.len().to_string(),
+                    digest.as_deref().unwrap_or("-").to_owned(),
+                    segments.len().to_string(),
                     if verdict.is_empty() { "equal".to_owned() } else { verdict.join("; ") },
                 ]);
-                let of =
-                    |text: &String| format!("{}, node {}: {text}", group.broker_name, replica.node);
+                let of = |text: &String| format!("{broker_name}, node {node_id}: {text}");
                 differences.extend(verdict.iter().map(of));
             }
-            brokers.push(as_json(group, index, &replicas, &verdicts));
+            brokers.push(VerifiedGroup { broker_name, index, replicas });
         }
         read.finish_and_clear();
+
         let equal = differences.is_empty();
-        let json = json!({ "equal": equal, "brokers": brokers, "differences": differences });
-        let report = Report::new(json).rows(rows);
         // A replica that could not be read counts as one difference.
         let unread = differences.len() == unread_replicas;
         let why = if unread { "not all replicas could be compared" } else { "replicas differ" };
+        let report = Report::new(Verification { equal, brokers, differences }).rows(rows);
         Ok(if equal { report } else { report.failing(why) })
     }
 
@@ -116,23 +146,14 @@ impl Verify {
         let request = operator.request(MarkRequest {});
         let index = client.mark(request).await.context("write a mark to the log")?;
         let index = index.into_inner().index;
-        let all = group
-            .members
-            .iter()
-            .map(|node| self.read_one(operator, Node::of(group, node), index, bar));
-        Ok((index, futures::future::join_all(all).await))
-    }
 
-    async fn read_one(
-        &self,
-        operator: &Operator,
-        node: Node,
-        index: u64,
-        bar: &ProgressBar,
-    ) -> Replica {
-        let mut segments = BTreeMap::new();
-        let digest = self.read_into(operator, &node, index, &mut segments, bar).await;
-        Replica { node: node.node_id, address: node.address, digest, segments }
+        let all = group.members.iter().map(async |member| {
+            let node = Node::of(group, member);
+            let mut segments = BTreeMap::new();
+            let digest = self.read_into(operator, &node, index, &mut segments, bar).await;
+            Replica { node: node.node_id, address: node.address, digest, segments }
+        });
+        Ok((index, futures::future::join_all(all).await))
     }
 
     async fn read_into(
@@ -206,34 +227,14 @@ fn most_common<'a, T: Ord>(all: impl Iterator<Item = &'a T>) -> Option<&'a T> {
     counts.into_iter().max_by_key(|(_, count)| *count).map(|(one, _)| one)
 }
 
-fn as_json(
-    group: &GroupStatus,
-    index: u64,
-    replicas: &[Replica],
-    verdicts: &[Vec<String>],
-) -> Value {
-    let replica = |(replica, verdict): (&Replica, &Vec<String>)| {
-        let segment = |segment: &Segment| {
-            json!({
-                "base": segment.base,
-                "last_index": segment.last_index,
-                "crc": format!("{:08x}", segment.crc),
-                "damage": segment.damage,
-            })
-        };
-        json!({
-            "node_id": replica.node,
-            "address": replica.address,
-            "digest": replica.digest.as_ref().ok(),
-            "segments": replica.segments.values().map(segment).collect::<Vec<_>>(),
-            "differences": verdict,
-        })
-    };
-    json!({
-        "broker_name": group.broker_name,
-        "index": index,
-        "replicas": replicas.iter().zip(verdicts).map(replica).collect::<Vec<_>>(),
-    })
+fn verified(replica: Replica, differences: Vec<String>) -> VerifiedReplica {
+    let mut segments = Vec::new();
+    for Segment { base, last_index, crc, damage } in replica.segments.into_values() {
+        segments.push(Checksum { base, last_index, crc: format!("{crc:08x}"), damage });
+    }
+
+    let Replica { node, address, digest, .. } = replica;
+    VerifiedReplica { node_id: node, address, digest: digest.ok(), segments, differences }
 }
 
 #[cfg(test)]

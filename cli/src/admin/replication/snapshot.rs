@@ -2,8 +2,8 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
-use proto::admin::MakeSnapshotRequest;
-use serde_json::json;
+use proto::admin::{MakeSnapshotRequest, MakeSnapshotResponse};
+use serde::Serialize;
 
 use crate::{
     admin::{
@@ -23,6 +23,19 @@ pub(crate) struct SnapshotNow {
     node_id: Option<u64>,
 }
 
+#[derive(Serialize)]
+struct Snapshots {
+    snapshots: Vec<Snapshot>,
+}
+
+#[derive(Serialize)]
+struct Snapshot {
+    broker: String,
+    node_id: u64,
+    last_index: u64,
+    took_ms: u64,
+}
+
 impl SnapshotNow {
     /// One node at a time, so that they are not all busy at once.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
@@ -32,29 +45,20 @@ impl SnapshotNow {
             bail!(Failure::Rejected("the broker has no such node; see clusterList".to_owned()));
         }
         let mut rows = Rows::new(["broker", "node", "last entry", "took"]);
-        let mut json = Vec::new();
+        let mut snapshots = Vec::new();
         for node in nodes {
             let spinner = progress::spinner(format!("snapshot of {}", node.title()));
-            let broker_name = node.broker.clone();
             let node_id = node.node_id;
-            let request = MakeSnapshotRequest { broker_name, node_id };
-            let node_session = node.session(session).await?;
-            let response = node_session.partial_long(request).await?;
+            let request = MakeSnapshotRequest { broker_name: node.broker.clone(), node_id };
+            let MakeSnapshotResponse { error, last_index, took_ms } =
+                node.session(session).await?.partial_long(request).await?;
             spinner.finish_and_clear();
-            Failure::of(response.error)?;
-            rows.push([
-                node.broker.clone(),
-                node.node_id.to_string(),
-                response.last_index.to_string(),
-                format!("{} ms", response.took_ms),
-            ]);
-            json.push(json!({
-                "broker": node.broker,
-                "node_id": node.node_id,
-                "last_index": response.last_index,
-                "took_ms": response.took_ms,
-            }));
+            Failure::of(error)?;
+
+            let took = format!("{took_ms} ms");
+            rows.push([node.broker.clone(), node_id.to_string(), last_index.to_string(), took]);
+            snapshots.push(Snapshot { broker: node.broker, node_id, last_index, took_ms });
         }
-        Ok(Report::new(json!({ "snapshots": json })).rows(rows))
+        Ok(Report::new(Snapshots { snapshots }).rows(rows))
     }
 }

@@ -15,6 +15,7 @@ use proto::standby_rpc::{
     GetStatusRequest, GetStatusResponse, ListRequest, ListResponse, RegisteredStandby, Standing,
 };
 use raftmq_admin::MAX_RESPONSE_BYTES;
+use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
@@ -39,6 +40,13 @@ pub(super) struct Selection {
     /// Only these broker groups, comma-separated [default: all].
     #[arg(short = 'b', long = "brokerName", value_delimiter = ',')]
     pub(super) brokers: Vec<BrokerName>,
+}
+
+/// The output of a command that moves broker groups to this region.
+#[derive(Serialize)]
+pub(super) struct Outcomes<'a, T> {
+    pub(super) brokers: Vec<T>,
+    pub(super) errors: &'a [&'a str],
 }
 
 /// A replica that has responded.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use serde_json::Value;
 
 use super::groups::{Group, Selection, registry};
 use crate::admin::session::Session;
@@ -48,18 +47,15 @@ pub(super) async fn check(
     bail!(Failure::NotDone(text))
 }
 
-/// A line for each selected broker group that lacks a standby, by name. `statuses` are the entries
-/// of `standbyStatus --json`, which show the lack in the active region.
+/// A line for each selected broker group that lacks a standby, by name. The broker groups in
+/// `alone` have reported the lack themselves, as those of the active region do.
 pub(super) async fn notes(
     session: &Session,
     selection: &Selection,
-    statuses: &[Value],
+    alone: impl Iterator<Item = &str>,
 ) -> Result<BTreeMap<String, String>> {
-    let mut notes = BTreeMap::new();
-    for status in statuses.iter().filter(|status| status["standbys"][0].is_null()) {
-        let name = status["broker"].as_str().unwrap_or_default();
-        notes.insert(name.to_owned(), format!("{name} has no standby"));
-    }
+    let note = |name: &str| (name.to_owned(), format!("{name} has no standby"));
+    let mut notes: BTreeMap<_, _> = alone.map(note).collect();
 
     for name in without_replica(session).await? {
         if selection.includes(&name) {

@@ -6,12 +6,12 @@ use anyhow::{Result, bail};
 use clap::Args;
 use futures::future::join_all;
 use proto::standby_rpc::{GetStatusRequest, GetStatusResponse};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::groups::{
     Group, Replica, Selection, all_or_none, already_active, await_routes, with_failures,
 };
-use super::status::{limit_notes, loss_json, loss_rows, problem, push_loss};
+use super::status::{LossOutput, limit_notes, loss_rows, problem, push_loss};
 use super::takeover::{Takeover, any_replica};
 use crate::admin::session::Session;
 use crate::admin::tier::verify::first_findings;
@@ -39,6 +39,22 @@ struct Plan<'a> {
     /// The standby to ask, and its status after the checks.
     standby: Replica,
     status: GetStatusResponse,
+}
+
+#[derive(Serialize)]
+struct Promotions<'a> {
+    brokers: Vec<Promotion<'a>>,
+    tier_findings: &'a [String],
+    left_behind: &'a [&'a str],
+}
+
+#[derive(Serialize)]
+struct Promotion<'a> {
+    broker: &'a str,
+    loss: Option<LossOutput>,
+    limit_warnings: Vec<String>,
+    leader_id: Option<&'a u64>,
+    error: Option<&'a str>,
 }
 
 impl Promote {
@@ -83,10 +99,12 @@ impl Promote {
             .then(|| format!("{} cannot be promoted: {}", names.join(", "), causes(left_behind)));
         let finish = |report: Report, failures: &[&str]| {
             let failures = Vec::from_iter(failures.iter().copied().chain(incomplete.as_deref()));
-            Ok(with_failures(report.field("left_behind", json!(names)), &failures))
+            Ok(with_failures(report, &failures))
         };
 
-        let mut preview = Report::new(to_json(&plans, &[], &[]));
+        let brokers = outcomes(&plans, &[]);
+        let mut preview =
+            Report::new(Promotions { brokers, tier_findings: &[], left_behind: &names });
         if !plans.is_empty() {
             preview = describe(preview, &plans);
         }
@@ -109,10 +127,8 @@ impl Promote {
         }
         if self.dry_run {
             let subject = if names.is_empty() { "The checks" } else { "The checks of the others" };
-            return finish(
-                preview.line(format!("{subject} have passed. Nothing was promoted.")),
-                &[],
-            );
+            let text = format!("{subject} have passed. Nothing was promoted.");
+            return finish(preview.line(text), &[]);
         }
 
         if !self.confirmation.is_given() {
@@ -123,29 +139,28 @@ impl Promote {
         let promotions =
             plans.iter().map(|plan| self.takeover(false).ask(session, plan.group, &plan.standby));
         let leaders: Vec<Result<u64, Failure>> = join_all(promotions).await;
-        let promoted: Vec<(&str, u64)> = plans
-            .iter()
-            .zip(&leaders)
-            .filter_map(|(plan, leader)| Some((&*plan.group.name, *leader.as_ref().ok()?)))
-            .collect();
+        let mut promoted = Vec::new();
+        let mut failures = Vec::new();
+        for (plan, leader) in plans.iter().zip(&leaders) {
+            match leader {
+                Ok(leader) => promoted.push((plan.group.name.as_str(), *leader)),
+                Err(failure) => failures.push(failure.reason()),
+            }
+        }
         await_routes(session, &promoted).await;
         let tier = join_all(promoted.iter().map(|(name, _)| first_findings(session, name))).await;
         let tier: Vec<String> = tier.into_iter().flatten().collect();
 
-        let mut report = Report::new(to_json(&plans, &leaders, &tier));
+        let brokers = outcomes(&plans, &leaders);
+        let mut report =
+            Report::new(Promotions { brokers, tier_findings: &tier, left_behind: &names });
         if self.confirmation.is_given() {
             report = report.document(&preview.text());
         }
         for (name, leader) in promoted {
             report = report.line(format!("{name} is promoted: node {leader} leads"));
         }
-        report = tier.into_iter().fold(report, Report::line);
-        let failures: Vec<&str> = leaders
-            .iter()
-            .filter_map(|leader| leader.as_ref().err())
-            .map(Failure::reason)
-            .collect();
-        finish(report, &failures)
+        finish(tier.into_iter().fold(report, Report::line), &failures)
     }
 
     /// `None` if the broker group is active in this region.
@@ -192,16 +207,13 @@ fn describe(report: Report, plans: &[Plan<'_>]) -> Report {
 }
 
 /// Without `leaders`, nothing was promoted.
-fn to_json(plans: &[Plan<'_>], leaders: &[Result<u64, Failure>], tier: &[String]) -> Value {
-    let brokers = plans.iter().enumerate().map(|(number, plan)| {
-        let result = leaders.get(number);
-        json!({
-            "broker": plan.group.name,
-            "loss": loss_json(plan.status.loss),
-            "limit_warnings": limit_notes(&plan.status),
-            "leader_id": result.and_then(|result| result.as_ref().ok()),
-            "error": result.and_then(|result| result.as_ref().err()).map(Failure::reason),
-        })
+fn outcomes<'a>(plans: &[Plan<'a>], leaders: &'a [Result<u64, Failure>]) -> Vec<Promotion<'a>> {
+    let outcomes = plans.iter().enumerate().map(|(number, plan)| Promotion {
+        broker: &plan.group.name,
+        loss: plan.status.loss.map(LossOutput::from),
+        limit_warnings: limit_notes(&plan.status),
+        leader_id: leaders.get(number).and_then(|result| result.as_ref().ok()),
+        error: leaders.get(number).and_then(|result| result.as_ref().err()).map(Failure::reason),
     });
-    json!({ "brokers": brokers.collect::<Value>(), "tier_findings": tier })
+    outcomes.collect()
 }

@@ -6,13 +6,13 @@ use anyhow::{Result, bail};
 use clap::Args;
 use futures::future::join_all;
 use proto::standby_rpc::{RegisteredStandby, RejoinRequest, Standing};
-use serde_json::{Value, json};
+use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
 use super::groups::{POLL_INTERVAL, Replica, Selection, all_or_none, registered};
 use super::levels;
 use super::lost::discard::Discard;
-use crate::admin::session::Session;
+use crate::admin::session::{Session, nodes::Node};
 use crate::admin::ui::confirmation::Confirmation;
 use crate::failure::Failure;
 use crate::output::Report;
@@ -31,6 +31,18 @@ pub(crate) struct Rejoin {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Rejoined<'a> {
+    nodes: Vec<RejoinedNode<'a>>,
+    errors: &'a [&'a str],
+}
+
+#[derive(Serialize)]
+struct RejoinedNode<'a> {
+    broker: &'a str,
+    address: &'a str,
+}
+
 impl Rejoin {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let groups = self.selection.groups(session).await?;
@@ -47,12 +59,11 @@ impl Rejoin {
             })
             .collect();
         if replicas.is_empty() {
-            let report = Report::new(json!({ "nodes": [], "errors": [] }));
+            let report = Report::new(Rejoined { nodes: Vec::new(), errors: &[] });
             return Ok(report.line("no replica here was left behind by a failover"));
         }
-        all_or_none(
-            join_all(replicas.iter().map(|replica| self.ask(session, replica, true))).await,
-        )?;
+        let checks = replicas.iter().map(|replica| self.ask(session, replica, true));
+        all_or_none(join_all(checks).await)?;
         levels::check(session, &replicas).await?;
 
         let discard = Discard::of(session, &groups, !self.confirmation.is_given()).await?;
@@ -73,30 +84,25 @@ impl Rejoin {
 
         let results =
             join_all(replicas.iter().map(|replica| self.ask(session, replica, false))).await;
-        let mut errors: Vec<&str> = results
-            .iter()
-            .filter_map(|result| result.as_ref().err())
-            .map(Failure::reason)
-            .collect();
-        let asked: Vec<&Replica> = replicas
-            .iter()
-            .zip(&results)
-            .filter(|(_, result)| result.is_ok())
-            .map(|(replica, _)| *replica)
-            .collect();
+        let mut errors = Vec::new();
+        let mut asked = Vec::new();
+        for (replica, result) in replicas.into_iter().zip(&results) {
+            match result {
+                Ok(()) => asked.push(&replica.node),
+                Err(failure) => errors.push(failure.reason()),
+            }
+        }
         if timeout(RESTART_TIMEOUT, await_joined(session, &asked)).await.is_err() {
             errors.push("not all replicas have joined yet; see their logs and standbyStatus");
         }
-        let nodes = asked.iter().map(
-            |replica| json!({ "broker": replica.node.broker, "address": replica.node.address }),
-        );
-        let report = Report::new(json!({ "nodes": nodes.collect::<Value>(), "errors": errors }));
-        let report = asked.iter().fold(report, |report, replica| {
-            report.line(format!(
-                "{}: the replica at {} copies the data anew",
-                replica.node.broker, replica.node.address
-            ))
-        });
+
+        let nodes =
+            asked.iter().map(|Node { broker, address, .. }| RejoinedNode { broker, address });
+        let mut report = Report::new(Rejoined { nodes: nodes.collect(), errors: &errors });
+        for Node { broker, address, .. } in asked {
+            report =
+                report.line(format!("{broker}: the replica at {address} copies the data anew"));
+        }
         Ok(if errors.is_empty() { report } else { report.not_done(errors.join(". ")) })
     }
 
@@ -106,23 +112,18 @@ impl Rejoin {
         replica: &Replica,
         dry_run: bool,
     ) -> Result<(), Failure> {
-        let request = RejoinRequest { dry_run, force: self.discard_unexported };
-        replica
-            .call(
-                |mut client| async move { client.rejoin(session.operator.request(request)).await },
-            )
-            .await
-            .map(drop)
+        let message = RejoinRequest { dry_run, force: self.discard_unexported };
+        let request = || session.operator.request(message);
+        replica.call(|mut client| async move { client.rejoin(request()).await }).await.map(drop)
     }
 }
 
 /// Returns once each replica is registered anew, as a standby or as an active member.
-async fn await_joined(session: &Session, replicas: &[&Replica]) {
+async fn await_joined(session: &Session, nodes: &[&Node]) {
     loop {
         let listed = registered(session).await.unwrap_or_default();
         let groups = session.broker_groups().await.unwrap_or_default();
-        let has_joined = |replica: &&Replica| {
-            let node = &replica.node;
+        let has_joined = |node: &&Node| {
             let is_successor =
                 |id: u64, address: &str| id != node.node_id && address == node.address;
             // A restored broker group can give out the old id again.
@@ -133,7 +134,7 @@ async fn await_joined(session: &Session, replicas: &[&Replica]) {
             listed.iter().any(is_standby)
                 || members.any(|member| is_successor(member.node_id, &member.client_address))
         };
-        if replicas.iter().all(has_joined) {
+        if nodes.iter().all(has_joined) {
             return;
         }
         sleep(POLL_INTERVAL).await;

@@ -3,10 +3,12 @@
 use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
-use serde_json::json;
 
-use super::groups::{Group, Replica, Selection, all_or_none, await_routes, with_failures};
+use super::groups::{
+    Group, Outcomes, Replica, Selection, all_or_none, await_routes, with_failures,
+};
 use super::takeover::{Takeover, any_replica};
+use crate::admin::brokers::outputs::Leader;
 use crate::admin::session::Session;
 use crate::admin::ui::confirmation::Confirmation;
 use crate::failure::Failure;
@@ -36,9 +38,8 @@ impl Resume {
         let names: Vec<&str> = groups.iter().map(|group| group.name.as_str()).collect();
         let subject = format!("{} in the region of {}", names.join(", "), session.address());
         if self.dry_run {
-            let brokers: Vec<_> =
-                names.iter().map(|name| json!({ "broker": name, "leader_id": null })).collect();
-            let report = Report::new(json!({ "brokers": brokers, "errors": [] }));
+            let brokers = names.iter().map(|broker| Leader { broker, leader_id: None }).collect();
+            let report = Report::new(Outcomes { brokers, errors: &[] });
             return Ok(
                 report.line(format!("The checks have passed for {subject}. Nothing was changed."))
             );
@@ -58,7 +59,7 @@ impl Resume {
         let mut leaders = Vec::new();
         let mut failures = Vec::new();
         for (name, result) in names.into_iter().zip(&results) {
-            brokers.push(json!({ "broker": name, "leader_id": result.as_ref().ok() }));
+            brokers.push(Leader { broker: name, leader_id: result.as_ref().ok().copied() });
             match result {
                 Ok(leader) => leaders.push((name, *leader)),
                 Err(failure) => failures.push(failure.reason()),
@@ -66,7 +67,7 @@ impl Resume {
         }
         await_routes(session, &leaders).await;
 
-        let mut report = Report::new(json!({ "brokers": brokers, "errors": failures }));
+        let mut report = Report::new(Outcomes { brokers, errors: &failures });
         for (name, leader) in leaders {
             report = report.line(format!("{name} is resumed: node {leader} leads"));
         }

@@ -5,17 +5,65 @@ use clap::Args;
 use futures::future::join_all;
 use proto::standby::standing_name;
 use proto::standby_rpc::{self, GetStatusResponse, Loss, Standing};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::groups::{Group, Replica, Selection};
 use crate::admin::session::Session;
 use crate::admin::ui::time::{format_time, heading};
 use crate::output::{Report, Rows};
 
+const SUPERSEDED: &str = "is superseded; see exportLostMessages and rejoinStandby";
+
 #[derive(Debug, Args)]
 pub(crate) struct Status {
     #[command(flatten)]
     selection: Selection,
+}
+
+#[derive(Serialize)]
+struct Statuses<'a> {
+    brokers: Vec<BrokerStatus<'a>>,
+    errors: &'a [String],
+    without_standby: Vec<&'a String>,
+}
+
+#[derive(Serialize)]
+struct BrokerStatus<'a> {
+    broker: &'a str,
+    leader_id: u64,
+    loss: Option<LossOutput>,
+    standbys: Vec<Standby<'a>>,
+    superseded: Vec<u64>,
+    limit_warnings: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Standby<'a> {
+    node_id: u64,
+    raft_address: &'a str,
+    client_address: &'a str,
+    standing: &'a str,
+    connected: bool,
+    complete: bool,
+    last_index: Option<u64>,
+    loss: Option<LossOutput>,
+    tier_error: &'a str,
+    /// They are null if they are unknown.
+    shorter_limits: Option<&'a [String]>,
+}
+
+#[derive(Serialize)]
+pub(super) struct LossOutput {
+    lag_ms: u64,
+    messages: u64,
+    lower_bound: bool,
+    complete_until_ms: u64,
+}
+
+impl From<Loss> for LossOutput {
+    fn from(Loss { lag_ms, messages, is_lower_bound, complete_until_ms }: Loss) -> Self {
+        Self { lag_ms, messages, lower_bound: is_lower_bound, complete_until_ms }
+    }
 }
 
 impl Status {
@@ -24,35 +72,29 @@ impl Status {
         let statuses = join_all(groups.iter().map(|group| status_of(session, group))).await;
         let mut rows = loss_rows();
         let mut notes = Vec::new();
-        let mut json = Vec::new();
+        let mut brokers = Vec::new();
         let mut errors = Vec::new();
-        for (group, status) in groups.iter().zip(statuses) {
-            let superseded: Vec<u64> =
-                group.superseded().map(|replica| replica.node.node_id).collect();
-            notes.extend(superseded.iter().map(|id| {
-                format!(
-                    "{}: node {id} is superseded; see exportLostMessages and rejoinStandby",
-                    group.name
-                )
-            }));
+        for (group @ Group { name, .. }, status) in groups.iter().zip(&statuses) {
+            let superseded = Vec::from_iter(group.superseded().map(|replica| replica.node.node_id));
+            notes.extend(superseded.iter().map(|id| format!("{name}: node {id} {SUPERSEDED}")));
             notes.extend(group.replicas.iter().filter_map(|replica| unfinished(group, replica)));
             match status {
                 Ok(status) => {
-                    push_loss(&mut rows, &status);
-                    notes.extend(
-                        status.standbys.iter().filter_map(|standby| problem(&group.name, standby)),
-                    );
-                    notes.extend(limit_notes(&status));
-                    json.push(to_json(&status, &superseded));
+                    push_loss(&mut rows, status);
+                    notes.extend(status.standbys.iter().filter_map(|one| problem(name, one)));
+                    notes.extend(limit_notes(status));
+                    brokers.push(broker_status(status, superseded));
                 }
-                Err(error) => errors.push(format!("{}: {error:#}", group.name)),
+                Err(error) => errors.push(format!("{name}: {error:#}")),
             }
         }
-        let missing = super::missing::notes(session, &self.selection, &json).await?;
+
+        let alone = brokers.iter().filter(|one| one.standbys.is_empty()).map(|one| one.broker);
+        let missing = super::missing::notes(session, &self.selection, alone).await?;
         notes.extend(missing.values().cloned());
-        let names = Vec::from_iter(missing.keys());
-        let json = json!({ "brokers": json, "errors": errors, "without_standby": names });
-        let report = Report::new(json).rows(rows);
+
+        let without_standby = missing.keys().collect();
+        let report = Report::new(Statuses { brokers, errors: &errors, without_standby }).rows(rows);
         let report = notes.into_iter().fold(report, Report::line);
         Ok(if errors.is_empty() { report } else { report.not_done(errors.join("; ")) })
     }
@@ -127,9 +169,7 @@ pub(super) fn problem(broker: &str, standby: &standby_rpc::Replica) -> Option<St
             "is in an unfinished failover; repeat promoteStandby, or call it off with resumeRegion"
                 .to_owned()
         }
-        Standing::Superseded => {
-            "is superseded; see exportLostMessages and rejoinStandby".to_owned()
-        }
+        Standing::Superseded => SUPERSEDED.to_owned(),
         Standing::Active => "has missed a switch, or was promoted".to_owned(),
         _ if !standby.is_complete => "has no whole copy yet".to_owned(),
         _ if !standby.tier_error.is_empty() => {
@@ -167,43 +207,26 @@ pub(super) fn limit_notes(status: &GetStatusResponse) -> Vec<String> {
     notes
 }
 
-/// Null if they are unknown.
-fn shorter_limits_json(replica: &standby_rpc::Replica) -> Value {
-    json!((replica.is_connected && replica.limits_compared).then_some(&replica.shorter_limits))
-}
-
-pub(super) fn loss_json(loss: Option<Loss>) -> Value {
-    loss.map_or(Value::Null, |loss| {
-        json!({
-            "lag_ms": loss.lag_ms,
-            "messages": loss.messages,
-            "lower_bound": loss.is_lower_bound,
-            "complete_until_ms": loss.complete_until_ms,
-        })
-    })
-}
-
-fn to_json(status: &GetStatusResponse, superseded: &[u64]) -> Value {
-    let standbys = status.standbys.iter().map(|standby| {
-        json!({
-            "node_id": standby.node_id,
-            "raft_address": standby.raft_address,
-            "client_address": standby.client_address,
-            "standing": standing_name(standby.standing()),
-            "connected": standby.is_connected,
-            "complete": standby.is_complete,
-            "last_index": standby.last.map(|id| id.index),
-            "loss": loss_json(standby.loss),
-            "tier_error": standby.tier_error,
-            "shorter_limits": shorter_limits_json(standby),
-        })
-    });
-    json!({
-        "broker": status.broker_name,
-        "leader_id": status.view.as_ref().map_or(0, |view| view.leader_id),
-        "loss": loss_json(status.loss),
-        "standbys": standbys.collect::<Value>(),
-        "superseded": superseded,
-        "limit_warnings": limit_notes(status),
-    })
+fn broker_status<'a>(status: &'a GetStatusResponse, superseded: Vec<u64>) -> BrokerStatus<'a> {
+    let standby = |standby: &'a standby_rpc::Replica| Standby {
+        node_id: standby.node_id,
+        raft_address: &standby.raft_address,
+        client_address: &standby.client_address,
+        standing: standing_name(standby.standing()),
+        connected: standby.is_connected,
+        complete: standby.is_complete,
+        last_index: standby.last.map(|id| id.index),
+        loss: standby.loss.map(LossOutput::from),
+        tier_error: &standby.tier_error,
+        shorter_limits: (standby.is_connected && standby.limits_compared)
+            .then_some(&standby.shorter_limits),
+    };
+    BrokerStatus {
+        broker: &status.broker_name,
+        leader_id: status.view.as_ref().map_or(0, |view| view.leader_id),
+        loss: status.loss.map(LossOutput::from),
+        standbys: status.standbys.iter().map(standby).collect(),
+        superseded,
+        limit_warnings: limit_notes(status),
+    }
 }

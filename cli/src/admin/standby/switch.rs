@@ -6,11 +6,11 @@ use anyhow::Result;
 use clap::Args;
 use futures::future::join_all;
 use proto::standby_rpc::SwitchRequest;
-use serde_json::json;
+use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::groups::{
-    Group, Replica, Selection, all_or_none, already_active, await_routes, change_request,
+    Group, Outcomes, Replica, Selection, all_or_none, already_active, await_routes, change_request,
     with_failures,
 };
 use crate::admin::session::Session;
@@ -36,6 +36,13 @@ pub(crate) struct Switch {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Outcome<'a> {
+    broker: &'a str,
+    state: &'a str,
+    leader_id: Option<&'a u64>,
+}
+
 impl Switch {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let groups = self.selection.groups(session).await?;
@@ -58,7 +65,7 @@ impl Switch {
         let mut leaders = Vec::new();
         let mut lines = Vec::new();
         let mut failures = Vec::new();
-        let mut json = Vec::new();
+        let mut brokers = Vec::new();
         for (Group { name, .. }, result) in groups.iter().zip(&results) {
             let state = match result {
                 Some(Ok(leader)) => {
@@ -71,10 +78,8 @@ impl Switch {
                     "failed"
                 }
                 None if names.contains(&name.as_str()) => {
-                    lines.push(format!(
-                        "{name} can be switched to the region of {}",
-                        session.address()
-                    ));
+                    let region = session.address();
+                    lines.push(format!("{name} can be switched to the region of {region}"));
                     "ready"
                 }
                 None => {
@@ -82,11 +87,11 @@ impl Switch {
                     "active"
                 }
             };
-            let leader = result.as_ref().and_then(|result| result.as_ref().ok());
-            json.push(json!({ "broker": name, "state": state, "leader_id": leader }));
+            let leader_id = result.as_ref().and_then(|result| result.as_ref().ok());
+            brokers.push(Outcome { broker: name, state, leader_id });
         }
         await_routes(session, &leaders).await;
-        let report = Report::new(json!({ "brokers": json, "errors": failures }));
+        let report = Report::new(Outcomes { brokers, errors: &failures });
         let report = lines.into_iter().fold(report, Report::line);
         Ok(with_failures(report, &failures))
     }

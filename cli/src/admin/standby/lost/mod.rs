@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use serde_json::json;
+use serde::Serialize;
 
 use self::files::Files;
 use self::histories::History;
@@ -32,6 +32,21 @@ pub(crate) struct Export {
     dir: PathBuf,
     #[command(flatten)]
     selection: Selection,
+}
+
+#[derive(Serialize)]
+struct Exported<'a> {
+    messages: usize,
+    topics: Vec<TopicFile<'a>>,
+    unresolved_transactions: &'a [&'a String],
+    missing: &'a [String],
+}
+
+#[derive(Serialize)]
+struct TopicFile<'a> {
+    topic: &'a str,
+    messages: usize,
+    file: String,
 }
 
 impl Export {
@@ -85,22 +100,17 @@ impl Export {
         for (name, count) in counts {
             let topic = files::topic_of(name);
             let file = self.dir.join(name).display().to_string();
-            topics.push(json!({ "topic": topic, "messages": count, "file": file }));
+            topics.push(TopicFile { topic, messages: *count, file: file.clone() });
             rows.push([topic.to_owned(), count.to_string(), file]);
         }
 
-        let total: usize = counts.values().sum();
+        let messages = counts.values().sum();
         let unresolved: Vec<&String> = scans.iter().flat_map(|scan| &scan.unresolved).collect();
         let sources: Vec<String> = scans.iter().flat_map(|scan| scan.sources.clone()).collect();
-        let json = json!({
-            "messages": total,
-            "topics": topics,
-            "unresolved_transactions": unresolved,
-            "missing": missing,
-        });
+        let output = Exported { messages, topics, unresolved_transactions: &unresolved, missing };
 
-        let summary = format!("{total} messages, from {}", sources.join(", "));
-        let mut report = Report::new(json).rows(rows).line(summary);
+        let summary = format!("{messages} messages, from {}", sources.join(", "));
+        let mut report = Report::new(output).rows(rows).line(summary);
         if !unresolved.is_empty() {
             report = report.line(format!(
                 "{} are half messages without an outcome, in the *.unresolved.jsonl files. \
