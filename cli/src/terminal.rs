@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use serde_json::json;
+use serde::Serialize;
 use tokio::{io::Interest, net::unix::pipe};
 
 use crate::{
@@ -124,8 +124,21 @@ pub(crate) fn exit_with_clap_error(error: &clap::Error) -> ! {
     std::process::exit(Kind::USAGE.exit_code.into())
 }
 
+#[derive(Serialize)]
+struct ErrorLine<'a> {
+    error: ErrorDetails<'a>,
+}
+
+#[derive(Serialize)]
+struct ErrorDetails<'a> {
+    exit_code: u8,
+    kind: &'a str,
+    message: &'a str,
+}
+
 /// Prints one line on standard error. Standard output may already have a report or messages.
 fn print_json_error(kind: Kind, message: &str) {
-    let error = json!({ "kind": kind.name, "exit_code": kind.exit_code, "message": message });
-    let _ = writeln!(io::stderr(), "{}", json!({ "error": error }));
+    let error = ErrorDetails { exit_code: kind.exit_code, kind: kind.name, message };
+    let line = serde_json::to_string(&ErrorLine { error }).expect("it has only text and a number");
+    let _ = writeln!(io::stderr(), "{line}");
 }

@@ -8,11 +8,11 @@ use clap::Args;
 use proto::{
     BrokerName,
     admin::{GroupStatus, NodeStatus},
-    backup_rpc::{MarkRequest, backup_client::BackupClient},
+    backup_rpc::{Begin, MarkRequest, backup_client::BackupClient},
     clock,
     units::parse_size,
 };
-use serde_json::json;
+use serde::Serialize;
 use tonic::transport::Channel;
 
 use super::session::{Session, nodes::Node, operator::Operator};
@@ -46,43 +46,53 @@ pub(crate) struct Backup {
     without_leader: bool,
 }
 
+#[derive(Serialize)]
+struct Taken<'a> {
+    broker: &'a str,
+    node_id: u64,
+    term: u64,
+    index: u64,
+    taken_at_ms: u64,
+    received_bytes: u64,
+    reused_bytes: u64,
+    seconds: f64,
+}
+
 impl Backup {
     pub(super) async fn run(self, session: &Session, as_json: bool) -> Result<Report> {
         let started = Instant::now();
         let (channel, address, index) = self.source(session).await?;
         let mut directory = Directory::open(&self.to)?;
-        let rate = self.rate;
-        let operator = &session.operator;
-        let options =
-            take::BackupOptions { operator, broker: self.broker.to_string(), index, rate };
+        let begin =
+            Begin { broker_name: self.broker.to_string(), at_least_index: index, rate: self.rate };
         let bar = progress::bytes(as_json);
-        let downloaded = take::take(channel, &address, options, &mut directory, &bar).await;
+        let downloaded =
+            take::take(channel, &address, &session.operator, begin, &mut directory, &bar).await;
         bar.finish_and_clear();
         let Downloaded { mut manifest, received, reused } = downloaded?;
         manifest.taken_at_ms = clock::wall_now().0;
         directory.commit(&manifest)?;
-        let took = started.elapsed();
+
+        let seconds = started.elapsed().as_secs_f64();
         let (term, index) = proto::backup::end(&manifest);
-        let json = json!({
-            "broker": self.broker.as_str(),
-            "node_id": manifest.node_id,
-            "term": term,
-            "index": index,
-            "taken_at_ms": manifest.taken_at_ms,
-            "received_bytes": received,
-            "reused_bytes": reused,
-            "seconds": took.as_secs_f64(),
-        });
-        let text = format!(
-            "backup of {} up to entry {index} of term {term} from node {} in {}: {} received, {} there already, {:.1} s",
+        let output = Taken {
+            broker: self.broker.as_str(),
+            node_id: manifest.node_id,
+            term,
+            index,
+            taken_at_ms: manifest.taken_at_ms,
+            received_bytes: received,
+            reused_bytes: reused,
+            seconds,
+        };
+        Ok(Report::new(output).line(format!(
+            "backup of {} up to entry {index} of term {term} from node {} in {}: {} received, {} there already, {seconds:.1} s",
             self.broker,
             manifest.node_id,
             self.to.display(),
             mebibytes(received),
             mebibytes(reused),
-            took.as_secs_f64(),
-        );
-        Ok(Report::new(json).line(text))
+        )))
     }
 
     /// The replica to copy, and the log index that the copy must reach.

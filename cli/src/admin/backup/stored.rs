@@ -1,12 +1,13 @@
 //! listBackups, verifyBackup and deleteBackup. They read the store directly, and need no cluster.
 
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use proto::BrokerName;
-use raftmq_backup::{Backup, Error, Store, StoreUrl, format_time, verify_directory};
-use serde_json::json;
+use raftmq_backup::{Backup, Error, Store, StoreUrl, Verified, format_time, verify_directory};
+use serde::Serialize;
 
 use crate::{
     admin::{
@@ -55,6 +56,42 @@ pub(crate) struct Scope {
     backup_id: Option<String>,
 }
 
+#[derive(Serialize)]
+struct Backups<'a, T> {
+    backups: Vec<T>,
+    damage: &'a [String],
+}
+
+#[derive(Serialize)]
+struct BackupName<'a> {
+    broker: &'a str,
+    backup_id: &'a str,
+}
+
+#[derive(Serialize)]
+struct Listed<'a> {
+    broker: &'a str,
+    backup_id: &'a str,
+    snapshots: usize,
+    needs: Vec<&'a str>,
+    restore_points: Vec<TimeRange>,
+}
+
+#[derive(Serialize)]
+struct TimeRange {
+    earliest_ms: u64,
+    latest_ms: u64,
+}
+
+#[derive(Serialize)]
+struct Checked {
+    broker: String,
+    backup_id: String,
+    objects: u64,
+    bytes: u64,
+    intact: bool,
+}
+
 impl StoredBackups {
     pub(crate) async fn run(self, as_json: bool) -> Result<Report> {
         let report = match self {
@@ -99,36 +136,33 @@ impl Scope {
         let mut listed = Vec::new();
         let mut damage = Vec::new();
         let mut notes = Vec::new();
-        for (broker, backup) in self.backups().await? {
+        let backups = self.backups().await?;
+        for (broker, backup) in &backups {
             let id = backup.id();
             let snapshots = backup.generations();
-            let points = backup.restore_points();
             let mut row = |earliest, latest| {
                 rows.push([broker.clone(), id.to_owned(), snapshots.to_string(), earliest, latest]);
             };
-            for range in &points {
+            let mut restore_points = Vec::new();
+            for (earliest, latest) in
+                backup.restore_points().into_iter().map(RangeInclusive::into_inner)
+            {
                 let text = |at| time::rfc_3339(at).unwrap_or_else(|| format_time(at));
-                row(text(*range.start()), text(*range.end()));
+                row(text(earliest), text(latest));
+                restore_points.push(TimeRange { earliest_ms: earliest.0, latest_ms: latest.0 });
             }
-            if points.is_empty() {
+            if restore_points.is_empty() {
                 row("none".into(), "none".into());
             }
-            let points = points
-                .iter()
-                .map(|range| json!({"earliest_ms": range.start().0, "latest_ms": range.end().0}));
-            listed.push(json!({
-                "broker": broker,
-                "backup_id": id,
-                "snapshots": snapshots,
-                "needs": backup.needs().collect::<Vec<_>>(),
-                "restore_points": points.collect::<Vec<_>>(),
-            }));
+
+            let needs: Vec<_> = backup.needs().collect();
             damage.extend(backup.damage().map(str::to_owned));
-            notes.extend(
-                backup.needs().map(|base| format!("{id} still needs the objects of {base}")),
-            );
+            notes
+                .extend(needs.iter().map(|base| format!("{id} still needs the objects of {base}")));
+            listed.push(Listed { broker, backup_id: id, snapshots, needs, restore_points });
         }
-        let report = Report::new(json!({ "backups": listed, "damage": damage })).rows(rows);
+
+        let report = Report::new(Backups { backups: listed, damage: &damage }).rows(rows);
         Ok(with_damage(notes.iter().fold(report, Report::line), &damage))
     }
 
@@ -178,24 +212,17 @@ impl Scope {
             if let Some(dir) = restore_in.filter(|_| verified.damage.is_empty()) {
                 verified.damage.extend(self.try_restore(&broker, &id, dir).await?);
             }
-            let objects = verified.objects;
-            let bytes = verified.bytes;
+            let Verified { objects, bytes, .. } = verified;
             let intact = verified.damage.is_empty();
-            listed.push(json!({"broker": broker, "backup_id": id, "objects": objects, "bytes": bytes, "intact": intact}));
             let result = if intact { "intact" } else { "incomplete" };
-            rows.push([
-                broker,
-                id,
-                objects.to_string(),
-                indicatif::HumanBytes(bytes).to_string(),
-                result.into(),
-            ]);
+            let size = indicatif::HumanBytes(bytes).to_string();
+            rows.push([broker.clone(), id.clone(), objects.to_string(), size, result.into()]);
+            listed.push(Checked { broker, backup_id: id, objects, bytes, intact });
             damage.extend(verified.damage);
         }
-        Ok(with_damage(
-            Report::new(json!({ "backups": listed, "damage": damage })).rows(rows),
-            &damage,
-        ))
+
+        let report = Report::new(Backups { backups: listed, damage: &damage }).rows(rows);
+        Ok(with_damage(report, &damage))
     }
 
     async fn delete(&self, confirmation: &Confirmation) -> Result<Report> {
@@ -206,7 +233,7 @@ impl Scope {
         let id = backup.id().to_owned();
         let _spinner = progress::spinner(format!("deleting backup {id}"));
         backup.delete().await?;
-        let report = Report::new(json!({ "broker": broker, "backup_id": id }));
+        let report = Report::new(BackupName { broker: &broker, backup_id: &id });
         Ok(report.line(format!("deleted backup {id} of {broker}")))
     }
 }

@@ -22,14 +22,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The largest message is a chunk of 1 MiB, or an offer with many files.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// The parameters of a backup.
-pub(super) struct BackupOptions<'a> {
-    pub(super) operator: &'a Operator,
-    pub(super) broker: String,
-    pub(super) index: u64,
-    pub(super) rate: u64,
-}
-
 /// A completed download, whose manifest is not committed yet.
 pub(super) struct Downloaded {
     pub(super) manifest: Manifest,
@@ -40,21 +32,20 @@ pub(super) struct Downloaded {
 pub(super) async fn take(
     channel: Channel,
     address: &str,
-    options: BackupOptions<'_>,
+    operator: &Operator,
+    begin: Begin,
     directory: &mut Directory,
     bar: &ProgressBar,
 ) -> Result<Downloaded> {
     let mut client = BackupClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let (requests, outbound) = mpsc::channel(2);
-    let begin =
-        Begin { broker_name: options.broker, at_least_index: options.index, rate: options.rate };
     let send = async |step| {
         let request = TakeRequest { step: Some(step) };
         requests.send(request).await.context("the replica ended the backup")
     };
     send(take_request::Step::Begin(begin)).await?;
     bar.set_message("making a snapshot");
-    let request = options.operator.request_without_timeout(ReceiverStream::new(outbound));
+    let request = operator.request_without_timeout(ReceiverStream::new(outbound));
     let call = timeout(TIMEOUT, client.take(request)).await;
     let responses = call.with_context(|| format!("{address} does not respond"))?;
     let responses = responses.map_err(|status| failure(&status, address))?.into_inner();

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use futures::future::join_all;
 use proto::admin::{ClusterStatusRequest, admin_client::AdminClient};
-use serde_json::json;
+use serde::Serialize;
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{sleep, timeout},
@@ -57,6 +57,18 @@ pub(crate) struct LocalCluster {
     set: Vec<String>,
 }
 
+#[derive(Serialize)]
+struct Running<'a> {
+    address: &'a str,
+    console: &'a str,
+    servers: &'a [Server],
+}
+
+#[derive(Serialize)]
+struct Stopped {
+    done: &'static str,
+}
+
 impl LocalCluster {
     pub(super) async fn run(self, as_json: bool) -> Result<Report> {
         ensure!(self.host.is_loopback(), "--host {} is not a loopback address", self.host);
@@ -76,7 +88,7 @@ impl LocalCluster {
         let stopped = join_all(servers.iter_mut().map(Server::stop)).await;
         result.and(stopped.into_iter().collect::<Result<()>>())?;
         let text = format!("cluster stopped; its data is kept in {}", self.data_dir.display());
-        Ok(Report::new(json!({ "done": "stopped" })).line(text))
+        Ok(Report::new(Stopped { done: "stopped" }).line(text))
     }
 
     fn address(&self, port: u16) -> String {
@@ -94,16 +106,9 @@ impl LocalCluster {
                 "the cluster in {directory} was created with {before}; use that, or another --dataDir"
             );
         }
-        for port in [
-            &NAMESRV_PORTS[..],
-            &CLIENT_PORTS,
-            &CLASSIC_PORTS,
-            &VIP_PORTS,
-            &METRICS_PORTS,
-            &RAFT_PORTS,
-        ]
-        .concat()
-        {
+
+        let broker_ports = [CLIENT_PORTS, CLASSIC_PORTS, VIP_PORTS, METRICS_PORTS, RAFT_PORTS];
+        for port in NAMESRV_PORTS.into_iter().chain(broker_ports.concat()) {
             let address = self.address(port);
             TcpListener::bind(&address)
                 .with_context(|| format!("cannot listen on {address} (try --portOffset 100)"))?;
@@ -141,12 +146,8 @@ impl LocalCluster {
                     command.args(["--metrics", &self.address(metrics)]);
                     command.arg("--data-dir").arg(self.data_dir.join(format!("broker-{id}")));
                     command.args(["--listen", &self.address(classic)]).args(CLASSIC_LISTENER);
-                    command.args([
-                        "--set",
-                        "remoting.vip=true",
-                        "--set",
-                        "auto_create_topics=true",
-                    ]);
+                    command.args(["--set", "remoting.vip=true"]);
+                    command.args(["--set", "auto_create_topics=true"]);
                     command.args(self.set.iter().flat_map(|setting| ["--set", setting]));
                 });
             servers.push(broker?);
@@ -197,14 +198,11 @@ impl LocalCluster {
         let console = format!("http://{console}/");
         let address = self.address(NAMESRV_PORTS[0]);
         let mut rows = Rows::new(["server", "pid", "address", "log"]);
-        let mut list = Vec::new();
         for Server { name, pid, address, log, .. } in servers {
-            let log = log.display().to_string();
-            list.push(json!({ "name": name, "pid": pid, "address": address, "log": log }));
-            rows.push([name.clone(), pid.to_string(), address.clone(), log]);
+            rows.push([name.clone(), pid.to_string(), address.clone(), log.display().to_string()]);
         }
         let mqadmin = std::env::args_os().next().unwrap_or_else(|| "mqadmin".into());
-        Report::new(json!({ "address": address, "console": console, "servers": list }))
+        Report::new(Running { address: &address, console: &console, servers })
             .line(format!("RaftMQ is running at {address}; Ctrl-C stops it"))
             .line(format!("Console: {console}"))
             .rows(rows)

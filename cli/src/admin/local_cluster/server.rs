@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
+use serde::{Serialize, Serializer};
 use tokio::{
     process::{Child, Command},
     time::timeout,
@@ -19,12 +20,20 @@ use crate::admin::server_command::server_command;
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const LOG_TAIL_LINES: usize = 8;
 
+#[derive(Serialize)]
 pub(super) struct Server {
     pub(super) name: String,
     pub(super) pid: u32,
     pub(super) address: String,
+    #[serde(serialize_with = "lossy")]
     pub(super) log: PathBuf,
+    #[serde(skip)]
     child: Child,
+}
+
+/// A path that is not UTF-8 would otherwise fail to serialize.
+fn lossy<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(&path.display())
 }
 
 impl Server {
