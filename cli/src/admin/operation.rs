@@ -7,7 +7,6 @@ use clap::Args;
 use proto::admin::{Error, MessageCount, error::Fate, message_count, operation::Kind};
 use raftmq_admin::{Summary, wording};
 use serde::Serialize;
-use serde_json::json;
 
 use super::{
     session::Session,
@@ -125,7 +124,8 @@ pub(super) fn report(summary: &Summary, mut report: Report) -> Report {
             }
         })
         .collect();
-    report.field("outcomes", json!(outcomes)).beside(Some(error))
+    let outcomes = serde_json::to_value(outcomes).expect("an outcome has only strings");
+    report.field("outcomes", outcomes).beside(Some(error))
 }
 
 #[derive(Serialize)]

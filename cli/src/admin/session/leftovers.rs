@@ -1,7 +1,8 @@
 //! The topics and consumer groups that a failed deletion has left on some broker groups.
 
 use proto::admin::{Lagging, LimitedKind, ListSpecsRequest};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::Session;
 use crate::failure::Failure;
@@ -18,46 +19,40 @@ pub(crate) async fn lagging(session: &Session, with_groups: bool) -> Result<Vec<
     Ok(session.call(request).await?.lagging)
 }
 
-#[derive(Clone)]
+#[derive(Clone, Serialize)]
 pub(crate) struct Leftover {
+    #[serde(skip)]
     pub(crate) kind: LimitedKind,
+    #[serde(rename = "kind")]
+    noun: &'static str,
     pub(crate) name: String,
     kept_on: Vec<String>,
+    /// The command that finishes the deletion.
+    command: String,
 }
 
 impl Leftover {
     pub(crate) fn of(item: &Lagging) -> Option<Self> {
+        let kind = item.kind();
+        let name = item.name.clone();
+        let (noun, command) = match kind {
+            LimitedKind::Topic => ("topic", format!("mqadmin deleteTopic -t {name}")),
+            _ => ("consumer group", format!("mqadmin deleteSubGroup -g {name}")),
+        };
+
         let kept_on = item.kept_on.clone();
-        (!kept_on.is_empty()).then(|| Self { kind: item.kind(), name: item.name.clone(), kept_on })
-    }
-
-    fn kind_name(&self) -> &'static str {
-        if self.kind == LimitedKind::Topic { "topic" } else { "consumer group" }
-    }
-
-    fn command(&self) -> String {
-        match self.kind {
-            LimitedKind::Topic => format!("mqadmin deleteTopic -t {}", self.name),
-            _ => format!("mqadmin deleteSubGroup -g {}", self.name),
-        }
+        (!kept_on.is_empty()).then_some(Self { kind, noun, name, kept_on, command })
     }
 
     pub(crate) fn line(&self) -> String {
+        let Self { noun, name, command, .. } = self;
+        let brokers = self.kept_on.join(", ");
         format!(
-            "a failed deletion has left the {} {} on {}; to finish it, run: {}",
-            self.kind_name(),
-            self.name,
-            self.kept_on.join(", "),
-            self.command(),
+            "a failed deletion has left the {noun} {name} on {brokers}; to finish it, run: {command}"
         )
     }
 
     pub(crate) fn json(&self) -> Value {
-        json!({
-            "kind": self.kind_name(),
-            "name": self.name,
-            "kept_on": self.kept_on,
-            "command": self.command(),
-        })
+        serde_json::to_value(self).expect("a leftover has only strings")
     }
 }

@@ -62,9 +62,8 @@ impl BrokerSelector {
         }
         let named = |node: &Node| addresses.contains(&node.address.as_str());
         let mut all: Vec<Node> = all.collect();
-        let some: Vec<&str> =
-            all.iter().filter(|node| named(node)).map(|node| node.broker.as_str()).collect();
-        let some: Vec<String> = some.into_iter().map(str::to_owned).collect();
+        let some: Vec<_> =
+            all.iter().filter(|node| named(node)).map(|node| node.broker.clone()).collect();
         all.retain(|node| named(node) || !some.contains(&node.broker));
         if all.is_empty() {
             bail!(Failure::NotDone(format!("no node of {} is known", names.join(", "))));
@@ -90,16 +89,12 @@ impl BrokerSelector {
 impl Node {
     pub(crate) fn of(group: &GroupStatus, member: &NodeStatus) -> Self {
         let address = member.client_address.clone();
+        let at_address = group.members.iter().filter(|other| other.client_address == address);
         Self {
             broker: group.broker_name.clone(),
             node_id: member.node_id,
             leads: member.node_id == group.leader_id,
-            shares_address: group
-                .members
-                .iter()
-                .filter(|member| member.client_address == address)
-                .count()
-                > 1,
+            shares_address: at_address.count() > 1,
             address,
         }
     }
