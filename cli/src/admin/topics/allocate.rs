@@ -1,12 +1,14 @@
 //! allocateMQ, topicClusterList.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, bail};
 use clap::Args;
 use proto::{
     Topic,
     admin::{DescribeTopicRequest, QueueInfo},
 };
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     admin::session::Session,
@@ -23,28 +25,45 @@ pub(crate) struct Allocate {
     consumers: Vec<String>,
 }
 
+#[derive(Serialize)]
+struct Allocation<'a> {
+    topic: &'a str,
+    consumers: Vec<Share<'a>>,
+}
+
+#[derive(Serialize)]
+struct Share<'a> {
+    consumer: &'a str,
+    queues: Vec<Queue<'a>>,
+}
+
+#[derive(Serialize)]
+struct Queue<'a> {
+    broker: &'a str,
+    queue: u32,
+}
+
 impl Allocate {
     /// Uses the pull consumers' assignment rule: contiguous ranges, as even as possible.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let queues = queues(session, &self.topic).await?;
-        let mut consumers = self.consumers;
-        consumers.sort_unstable();
-        consumers.dedup();
+        let consumers = BTreeSet::from_iter(self.consumers);
+
         let mut rows = Rows::new(["consumer", "broker", "queue"]);
-        let mut json = Vec::new();
+        let mut shares = Vec::new();
         for (number, consumer) in consumers.iter().enumerate() {
-            let mine = &queues[share(queues.len(), consumers.len(), number)];
-            for queue in mine {
-                let broker = queue.broker_name.clone();
-                let id = queue.queue_id.to_string();
-                rows.push([consumer.clone(), broker, id]);
+            let mut mine = Vec::new();
+            for queue in &queues[share(queues.len(), consumers.len(), number)] {
+                rows.push([
+                    consumer.clone(),
+                    queue.broker_name.clone(),
+                    queue.queue_id.to_string(),
+                ]);
+                mine.push(Queue { broker: &queue.broker_name, queue: queue.queue_id });
             }
-            let queue = |q: &QueueInfo| json!({ "broker": q.broker_name, "queue": q.queue_id });
-            let mine: Vec<_> = mine.iter().map(queue).collect();
-            json.push(json!({ "consumer": consumer, "queues": mine }));
+            shares.push(Share { consumer, queues: mine });
         }
-        let json = json!({ "topic": self.topic.as_str(), "consumers": json });
-        Ok(Report::new(json).rows(rows))
+        Ok(Report::new(Allocation { topic: self.topic.as_str(), consumers: shares }).rows(rows))
     }
 }
 
@@ -54,25 +73,25 @@ pub(crate) struct Clusters {
     topic: Topic,
 }
 
+#[derive(Serialize)]
+struct TopicClusters<'a> {
+    topic: &'a str,
+    clusters: BTreeSet<&'a str>,
+}
+
 impl Clusters {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let hosts: Vec<String> = queues(session, &self.topic)
-            .await?
-            .into_iter()
-            .map(|queue| queue.broker_name)
-            .collect();
+        let queues = queues(session, &self.topic).await?;
         let groups = session.broker_groups().await?;
-        let of = |broker: &String| {
-            let group = groups.iter().find(|group| group.broker_name == *broker);
-            group.map(|group| group.cluster.clone())
+        let cluster_of = |queue: &QueueInfo| {
+            let group = groups.iter().find(|group| group.broker_name == queue.broker_name);
+            group.map(|group| group.cluster.as_str())
         };
-        let mut clusters: Vec<String> = hosts.iter().filter_map(of).collect();
-        clusters.sort_unstable();
-        clusters.dedup();
+        let clusters: BTreeSet<_> = queues.iter().filter_map(cluster_of).collect();
+
         let mut rows = Rows::new(["cluster"]);
-        clusters.iter().for_each(|cluster| rows.push([cluster.clone()]));
-        let json = json!({ "topic": self.topic.as_str(), "clusters": clusters });
-        Ok(Report::new(json).rows(rows))
+        clusters.iter().for_each(|&cluster| rows.push([cluster.to_owned()]));
+        Ok(Report::new(TopicClusters { topic: self.topic.as_str(), clusters }).rows(rows))
     }
 }
 

@@ -7,7 +7,8 @@ use proto::{
     placement::DedupRule,
     units::parse_duration,
 };
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::retention::in_words;
 
@@ -88,13 +89,26 @@ pub(super) fn advice(settings: &Deduplication) -> Option<String> {
     (settings.rule() != Some(DedupRule::Id)).then_some(advice)
 }
 
+#[derive(Serialize)]
+pub(crate) struct DedupSettings<'a> {
+    key: &'a str,
+    window_ms: u64,
+    max_keys: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    refuse_conflicts: Option<bool>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    spread: bool,
+}
+
+impl<'a> DedupSettings<'a> {
+    pub(crate) fn of(settings: &'a Deduplication) -> Self {
+        let Deduplication { window_ms, max_keys, spread, .. } = *settings;
+        let can_conflict = settings.rule() != Some(DedupRule::Id);
+        let refuse_conflicts = can_conflict.then(|| settings.refuses_conflicts());
+        Self { key: &settings.key, window_ms, max_keys, refuse_conflicts, spread }
+    }
+}
+
 pub(crate) fn as_json(settings: &Deduplication) -> Value {
-    let mut value = json!({ "key": settings.key, "window_ms": settings.window_ms, "max_keys": settings.max_keys });
-    if settings.rule() != Some(DedupRule::Id) {
-        value["refuse_conflicts"] = settings.refuses_conflicts().into();
-    }
-    if settings.spread {
-        value["spread"] = true.into();
-    }
-    value
+    serde_json::to_value(DedupSettings::of(settings)).expect("the keys of the settings are strings")
 }

@@ -6,7 +6,7 @@ use proto::{
     BrokerName, Topic,
     admin::{RetireTopic, change_request::Change, operation::Kind},
 };
-use serde_json::json;
+use serde::Serialize;
 
 use super::{dry_run, forced_removal, queue_ranges};
 use crate::{
@@ -36,6 +36,13 @@ pub(crate) struct DeleteTopic {
     force: bool,
     #[command(flatten)]
     flags: OperationFlags,
+}
+
+#[derive(Serialize)]
+struct Removed<'a> {
+    done: &'a str,
+    topic: &'a str,
+    broker: &'a str,
 }
 
 impl DeleteTopic {
@@ -69,7 +76,8 @@ impl DeleteTopic {
         let remains =
             operation::staying_after(session, Kind::DeleteTopic(self.topic.to_string())).await;
         change::change(session, Change::RetireTopic(retire)).await?;
-        let json = json!({ "done": "deleted", "topic": self.topic.to_string(), "broker": broker.as_str() });
+
+        let json = Removed { done: "deleted", topic: self.topic.as_str(), broker: broker.as_str() };
         Ok(Report::new(json)
             .line(format!("topic {} deleted from {broker}", self.topic))
             .note(remains))

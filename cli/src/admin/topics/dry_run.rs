@@ -3,10 +3,10 @@
 use anyhow::{Result, bail};
 use proto::{
     BrokerName, Topic,
-    admin::{DescribeTopicResponse, SpecDifference, TopicInfo},
+    admin::{SpecDifference, TopicInfo},
     queues::is_internal,
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::{lookup, queue_ranges};
 use crate::{
@@ -15,9 +15,27 @@ use crate::{
     output::Report,
 };
 
-/// `json` describes the topic as it would be.
+#[derive(Serialize)]
+struct PlannedUpdate<'a, T> {
+    #[serde(flatten)]
+    settings: T,
+    dry_run: bool,
+    action: &'a str,
+    differences: Vec<Difference<'a>>,
+    effects: &'a [String],
+}
+
+#[derive(Serialize)]
+struct Difference<'a> {
+    key: &'a str,
+    old: Option<&'a str>,
+    new: Option<&'a str>,
+}
+
+/// `settings` describes the topic as it would be.
 pub(super) fn update(
-    mut json: Value,
+    settings: impl Serialize,
+    effects: &[String],
     topic: &Topic,
     is_new: bool,
     differences: &[SpecDifference],
@@ -36,13 +54,20 @@ pub(super) fn update(
         let [before, after] = [old, new].map(|value| value.as_deref().unwrap_or("(not set)"));
         let change = if is_new { after.to_owned() } else { format!("{before} -> {after}") };
         lines.push(format!("    {key}: {change}"));
-        listed.push(json!({ "key": key, "old": old, "new": new }));
+        listed.push(Difference { key, old: old.as_deref(), new: new.as_deref() });
     }
 
-    json["dry_run"] = true.into();
-    json["action"] = action.into();
-    json["differences"] = listed.into();
+    let json = PlannedUpdate { settings, dry_run: true, action, differences: listed, effects };
     lines.into_iter().fold(Report::new(json), Report::line)
+}
+
+#[derive(Serialize)]
+struct PlannedRemoval<'a> {
+    dry_run: bool,
+    action: &'a str,
+    topic: &'a str,
+    broker: &'a str,
+    messages: Option<u64>,
 }
 
 /// The removal of a topic from one broker group. It is refused if the removal would be.
@@ -59,24 +84,31 @@ pub(super) async fn removal(
     };
     check_placement(info, topic, broker)?;
 
-    let messages = match count(session, topic, Some(broker), described).await {
+    let messages = match queue_ranges::of_description(session, topic, Some(broker), described).await
+    {
+        Ok(queues) => Some(queue_ranges::messages(&queues)),
+        // The user may lack the permission to list the topic's lite topics.
+        Err(Failure::Rejected(_)) => None,
         // A forced removal is also for a broker group that is down.
         Err(Failure::NotDone(_)) if force => None,
-        counted => counted?,
+        Err(failure) => bail!(failure),
     };
     if !force {
         check_drained(session, topic, broker).await?;
     }
 
-    let json = json!({
-        "dry_run": true,
-        "action": "delete",
-        "topic": topic.as_str(),
-        "broker": broker.as_str(),
-        "messages": messages,
-    });
-    let line =
-        format!("dry run: would delete topic {topic} from {broker} with {}", in_words(messages));
+    let loss = match messages {
+        Some(count) => format!("{count} messages"),
+        None => "its messages, which could not be counted".to_owned(),
+    };
+    let line = format!("dry run: would delete topic {topic} from {broker} with {loss}");
+    let json = PlannedRemoval {
+        dry_run: true,
+        action: "delete",
+        topic: topic.as_str(),
+        broker: broker.as_str(),
+        messages,
+    };
     Ok(Report::new(json).line(line))
 }
 
@@ -103,25 +135,4 @@ async fn check_drained(session: &Session, topic: &Topic, broker: &BrokerName) ->
 
     let reasons: Vec<String> = pending.iter().map(ToString::to_string).collect();
     bail!(Failure::Rejected(format!("{topic} cannot leave {broker} yet: {}", reasons.join(", "))))
-}
-
-/// The retained messages; `None` if the user may not list the topic's lite topics.
-async fn count(
-    session: &Session,
-    topic: &Topic,
-    broker: Option<&BrokerName>,
-    described: DescribeTopicResponse,
-) -> Result<Option<u64>, Failure> {
-    match queue_ranges::of_description(session, topic, broker, described).await {
-        Ok(queues) => Ok(Some(queue_ranges::messages(&queues))),
-        Err(Failure::Rejected(_)) => Ok(None),
-        Err(failure) => Err(failure),
-    }
-}
-
-fn in_words(messages: Option<u64>) -> String {
-    match messages {
-        Some(count) => format!("{count} messages"),
-        None => "its messages, which could not be counted".to_owned(),
-    }
 }

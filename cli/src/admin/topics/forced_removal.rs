@@ -11,8 +11,7 @@ use crate::{admin::session::Session, terminal};
 /// The broker group may be down. The topic's other hosts have the same deduplication settings.
 pub(super) async fn warn(session: &Session, topic: &Topic, broker: &BrokerName) {
     let request = ListQueueConfigsRequest { topic: topic.to_string(), ..Default::default() };
-    let call = session.partial(request);
-    let hosts = call.await.unwrap_or_default().queues;
+    let hosts = session.partial(request).await.unwrap_or_default().queues;
 
     let deduplication = hosts.iter().find_map(|host| host.keys.as_ref()?.deduplication.as_ref());
     if let Some(settings) = deduplication {

@@ -5,58 +5,94 @@ use proto::{
     admin::{ListStatsRequest, RetentionHold, TopicStats},
     units::display_size,
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::{
     admin::{session::Session, ui::time::format_time_with_zone},
     failure::Failure,
-    output::Report,
 };
 
-/// Adds the holds and refusals of the broker groups that respond.
-pub(super) async fn add_to(report: Report, session: &Session, topic: &Topic) -> Report {
+#[derive(Serialize)]
+pub(super) struct Holds {
+    /// Without these keys, a script cannot mistake an incomplete response for a healthy topic.
+    #[serde(flatten)]
+    complete: Option<CompleteHolds>,
+    #[serde(skip)]
+    pub(super) lines: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct CompleteHolds {
+    stored_bytes: u64,
+    holds: Vec<Hold>,
+    refusals: Vec<Refusal>,
+}
+
+#[derive(Serialize)]
+struct Hold {
+    broker: String,
+    group: Option<String>,
+    dead_letters: bool,
+    messages: u64,
+    bytes: u64,
+    oldest_ms: u64,
+    last_active_ms: Option<u64>,
+    has_members: bool,
+    remedy: String,
+}
+
+#[derive(Serialize)]
+struct Refusal {
+    broker: String,
+    reason: String,
+}
+
+/// The holds and refusals of the broker groups that respond.
+pub(super) async fn list(session: &Session, topic: &Topic) -> Holds {
     let request =
         ListStatsRequest { topic: topic.to_string(), with_topics: true, ..Default::default() };
-    let call = session.partial(request);
-    let (mut parts, failure) = match Box::pin(call).await {
+    let (mut parts, failure) = match Box::pin(session.partial(request)).await {
         Ok(stats) => (stats.topics, Failure::of(stats.error).err()),
         Err(failure) => (Vec::new(), Some(failure)),
     };
     parts.sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
 
-    let report = parts.iter().flat_map(lines).fold(report, Report::line);
+    let mut lines: Vec<_> = parts.iter().flat_map(lines).collect();
     if let Some(failure) = failure {
-        // Without the keys, a script cannot mistake this for a healthy topic.
         let why = failure.reason();
-        return report.line(format!("warning: holds and refused sends may be missing: {why}"));
+        lines.push(format!("warning: holds and refused sends may be missing: {why}"));
+        return Holds { complete: None, lines };
     }
 
-    let holds = parts.iter().flat_map(|part| part.holds.iter().map(|hold| as_json(part, hold)));
+    let holds = parts.iter().flat_map(|part| part.holds.iter().map(|hold| Hold::of(part, hold)));
     let refusals = parts.iter().filter_map(|part| {
-        Some(json!({ "broker": part.broker_name, "reason": part.refusal.as_ref()?.reason }))
+        let reason = part.refusal.as_ref()?.reason.clone();
+        Some(Refusal { broker: part.broker_name.clone(), reason })
     });
-    report
-        .field("stored_bytes", parts.iter().map(stored_bytes).sum::<u64>().into())
-        .field("holds", holds.collect())
-        .field("refusals", refusals.collect())
+    let stored_bytes = parts.iter().map(stored_bytes).sum();
+    let complete =
+        CompleteHolds { stored_bytes, holds: holds.collect(), refusals: refusals.collect() };
+    Holds { complete: Some(complete), lines }
 }
 
 fn stored_bytes(part: &TopicStats) -> u64 {
     part.bytes + part.tier.as_ref().map_or(0, |tier| tier.offloaded_bytes)
 }
 
-fn as_json(part: &TopicStats, hold: &RetentionHold) -> Value {
-    json!({
-        "broker": part.broker_name,
-        "group": (!hold.group.is_empty()).then_some(&hold.group),
-        "dead_letters": hold.is_dead_letters,
-        "messages": hold.messages,
-        "bytes": hold.bytes,
-        "oldest_ms": hold.oldest_ms,
-        "last_active_ms": hold.last_active_ms,
-        "has_members": hold.has_members,
-        "remedy": remedy(hold),
-    })
+impl Hold {
+    fn of(part: &TopicStats, hold: &RetentionHold) -> Self {
+        Self {
+            broker: part.broker_name.clone(),
+            group: (!hold.group.is_empty()).then(|| hold.group.clone()),
+            dead_letters: hold.is_dead_letters,
+            messages: hold.messages,
+            bytes: hold.bytes,
+            oldest_ms: hold.oldest_ms,
+            last_active_ms: hold.last_active_ms,
+            has_members: hold.has_members,
+            remedy: remedy(hold),
+        }
+    }
 }
 
 fn lines(part: &TopicStats) -> Vec<String> {

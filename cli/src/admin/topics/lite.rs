@@ -9,7 +9,7 @@ use proto::{
     admin::{LimitedKind, ListAttributesRequest, ListLiteTopicsRequest},
     lite::AttributeMap,
 };
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     admin::{session::Session, ui::time::format_time},
@@ -37,6 +37,26 @@ pub(crate) struct List {
     max: u32,
 }
 
+#[derive(Serialize)]
+struct Page<'a> {
+    total: u64,
+    lite_topics: Vec<LiteTopic<'a>>,
+    truncated: bool,
+}
+
+#[derive(Serialize)]
+struct LiteTopic<'a> {
+    name: &'a str,
+    broker: &'a str,
+    queue: u32,
+    min_offset: u64,
+    max_offset: u64,
+    last_stored_ms: u64,
+    committed_offset: Option<u64>,
+    lag: Option<u64>,
+    subscribers: &'a [String],
+}
+
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let request = ListLiteTopicsRequest {
@@ -47,6 +67,7 @@ impl List {
             max: self.max,
         };
         let page = session.call(request).await?;
+
         let mut rows = Rows::new([
             "lite topic",
             "broker",
@@ -57,7 +78,7 @@ impl List {
             "lag",
             "subscribers",
         ]);
-        let mut json = Vec::new();
+        let mut lite_topics = Vec::new();
         for info in &page.lite_topics {
             let of_group = |value: u64| self.group.as_ref().map(|_| value);
             rows.push([
@@ -70,19 +91,20 @@ impl List {
                 of_group(info.lag).map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
                 info.subscribers.join(", "),
             ]);
-            json.push(json!({
-                "name": info.name,
-                "broker": info.broker_name,
-                "queue": info.queue_id,
-                "min_offset": info.min_offset,
-                "max_offset": info.max_offset,
-                "last_stored_ms": info.last_stored_ms,
-                "committed_offset": of_group(info.committed_offset),
-                "lag": of_group(info.lag),
-                "subscribers": info.subscribers,
-            }));
+            lite_topics.push(LiteTopic {
+                name: &info.name,
+                broker: &info.broker_name,
+                queue: info.queue_id,
+                min_offset: info.min_offset,
+                max_offset: info.max_offset,
+                last_stored_ms: info.last_stored_ms,
+                committed_offset: of_group(info.committed_offset),
+                lag: of_group(info.lag),
+                subscribers: &info.subscribers,
+            });
         }
-        let json = json!({ "total": page.total, "lite_topics": json, "truncated": page.truncated });
+
+        let json = Page { total: page.total, lite_topics, truncated: page.truncated };
         let report =
             Report::new(json).rows(rows).line(format!("total lite topics: {}", page.total));
         Ok(match page.lite_topics.last().filter(|_| page.truncated) {

@@ -1,7 +1,7 @@
 //! The read count, write count and permission of a topic on each broker.
 
 use proto::admin::{ListQueueConfigsRequest, QueueConfig, QueueInfo, TopicHost, TopicSpec};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::{
     admin::session::Session,
@@ -28,16 +28,20 @@ pub(crate) async fn list(session: &Session, topic: &str) -> Result<Vec<QueueConf
     Ok(session.call(request).await?.queues)
 }
 
-pub(crate) fn as_json(queues: &[QueueConfig]) -> Value {
-    let of_broker = |config: &QueueConfig| {
-        json!({
-            "broker": config.broker_name,
-            "read_queues": config.read_queues,
-            "write_queues": config.write_queues,
-            "permission": config.allowed().as_str_name(),
-        })
-    };
-    queues.iter().map(of_broker).collect()
+#[derive(Serialize)]
+pub(super) struct Counts<'a> {
+    broker: &'a str,
+    read_queues: u32,
+    write_queues: u32,
+    permission: &'static str,
+}
+
+impl<'a> Counts<'a> {
+    pub(super) fn of(config: &'a QueueConfig) -> Self {
+        let QueueConfig { read_queues, write_queues, .. } = *config;
+        let permission = config.allowed().as_str_name();
+        Self { broker: &config.broker_name, read_queues, write_queues, permission }
+    }
 }
 
 /// Adds a table of the counts to a report, if read and write counts or permissions differ.

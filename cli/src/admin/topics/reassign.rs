@@ -8,7 +8,7 @@ use proto::{
     Topic,
     admin::{AlterSpecRequest, TopicHost, TopicSpec},
 };
-use serde_json::json;
+use serde::Serialize;
 
 use super::{queue_counts, write_permission::one_broker};
 use crate::{
@@ -34,6 +34,14 @@ pub(crate) struct Reassign {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Reassigned<'a> {
+    topic: &'a str,
+    broker: &'a str,
+    queues: u32,
+    history_on: &'a [&'a str],
+}
+
 impl Reassign {
     /// Each step may be repeated.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
@@ -57,9 +65,9 @@ impl Reassign {
         let former =
             counts.iter().map(|config| config.broker_name.as_str()).filter(|name| *name != broker);
         let former: Vec<_> = former.collect();
-        let json = json!({
-            "topic": self.topic.as_str(), "broker": broker, "queues": queues, "history_on": former,
-        });
+
+        let json =
+            Reassigned { topic: self.topic.as_str(), broker: &broker, queues, history_on: &former };
         let mut report = Report::new(json)
             .line(format!("sends to {} go to {queues} queues on {broker}", self.topic));
         if !former.is_empty() {

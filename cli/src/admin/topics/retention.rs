@@ -91,8 +91,7 @@ impl Preview {
     pub(crate) async fn of(session: &Session, requests: Vec<PreviewRetentionRequest>) -> Self {
         let mut all = Self::default();
         for request in requests {
-            let call = session.partial(request);
-            all.failure = match call.await {
+            all.failure = match session.partial(request).await {
                 Ok(part) => {
                     for (topic, count) in part.unread {
                         *all.unread.entry(topic).or_default() += count;
@@ -101,10 +100,7 @@ impl Preview {
                     all.grace_ms = all.grace_ms.into_iter().chain([part.grace_ms]).min();
                     part.error.map(|error| error.message)
                 }
-                Err(failure) => {
-                    let why = failure.reason().to_owned();
-                    Some(why)
-                }
+                Err(failure) => Some(failure.reason().to_owned()),
             };
             if all.failure.is_some() {
                 break;

@@ -4,13 +4,14 @@ use anyhow::Result;
 use clap::Args;
 use proto::{
     Topic,
+    queues::{can_read, can_write},
     scope::Scope,
     v2::{
-        Code, MessageQueue, MessageType, Permission, QueryRouteRequest, Resource,
+        Code, MessageQueue, QueryRouteRequest, Resource,
         messaging_service_client::MessagingServiceClient,
     },
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::{
     admin::session::Session,
@@ -24,23 +25,50 @@ pub(crate) struct Route {
     topic: Topic,
 }
 
+#[derive(Serialize)]
+struct TopicRoute<'a> {
+    topic: &'a str,
+    queues: Vec<Queue<'a>>,
+}
+
+#[derive(Serialize)]
+struct Queue<'a> {
+    broker: &'a str,
+    queue: i32,
+    readable: bool,
+    writable: bool,
+    message_types: Vec<&'static str>,
+    addresses: Vec<String>,
+}
+
 impl Route {
     /// Shows the route that a client gets from the same address.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let mut queues = queues(session, &self.topic).await?;
         queues.sort_by(|a, b| (broker(a), a.id).cmp(&(broker(b), b.id)));
+
         let mut rows = Rows::new(["broker", "queue", "permission", "message types", "addresses"]);
+        let mut listed = Vec::new();
         for queue in &queues {
+            let types = queue.accept_message_types().map(|kind| kind.as_str_name());
+            let shown = Queue {
+                broker: broker(queue),
+                queue: queue.id,
+                readable: can_read(queue.permission()),
+                writable: can_write(queue.permission()),
+                message_types: types.collect(),
+                addresses: addresses(queue),
+            };
             rows.push([
-                broker(queue).to_owned(),
-                queue.id.to_string(),
+                shown.broker.to_owned(),
+                shown.queue.to_string(),
                 queue.permission().as_str_name().to_owned(),
-                types(queue).join(", "),
-                addresses(queue).join(", "),
+                shown.message_types.join(", "),
+                shown.addresses.join(", "),
             ]);
+            listed.push(shown);
         }
-        let json = queues.iter().map(as_json).collect::<Vec<_>>();
-        Ok(Report::new(json!({ "topic": self.topic.as_str(), "queues": json })).rows(rows))
+        Ok(Report::new(TopicRoute { topic: self.topic.as_str(), queues: listed }).rows(rows))
     }
 }
 
@@ -70,10 +98,6 @@ fn broker(queue: &MessageQueue) -> &str {
     queue.broker.as_ref().map_or("", |broker| &broker.name)
 }
 
-fn types(queue: &MessageQueue) -> Vec<&'static str> {
-    queue.accept_message_types().map(|kind: MessageType| kind.as_str_name()).collect()
-}
-
 fn addresses(queue: &MessageQueue) -> Vec<String> {
     let endpoints = queue.broker.as_ref().and_then(|broker| broker.endpoints.as_ref());
     let addresses = endpoints.map(|endpoints| endpoints.addresses.as_slice()).unwrap_or_default();
@@ -81,21 +105,4 @@ fn addresses(queue: &MessageQueue) -> Vec<String> {
         .iter()
         .map(|address| proto::address::join_address(&address.host, address.port))
         .collect()
-}
-
-fn as_json(queue: &MessageQueue) -> Value {
-    let (reads, writes) = match queue.permission() {
-        Permission::Read => (true, false),
-        Permission::Write => (false, true),
-        Permission::ReadWrite => (true, true),
-        Permission::None | Permission::Unspecified => (false, false),
-    };
-    json!({
-        "broker": broker(queue),
-        "queue": queue.id,
-        "readable": reads,
-        "writable": writes,
-        "message_types": types(queue),
-        "addresses": addresses(queue),
-    })
 }

@@ -1,25 +1,30 @@
 //! updateTopic, updateTopicPerm, topicList, topicStatus.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail};
 use clap::Args;
 use proto::{
     Topic,
     admin::{
-        LimitedKind, Placement, PreviewRetentionRequest, Retention, TopicHost, TopicInfo, TopicSpec,
+        Deduplication, LimitedKind, PreviewRetentionRequest, QueueConfig, Retention, TopicHost,
+        TopicInfo, TopicSpec,
     },
     lite::TopicAttributes,
     spec::{attribute_changes, changed_attributes, validate_topic},
     units::parse_size,
     v2::{MessageType, Permission},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::{
     attributes,
-    dedup::{self, DedupFlags},
-    dry_run, holds, lite, local_time,
+    dedup::{self, DedupFlags, DedupSettings},
+    dry_run,
+    holds::{self, Holds},
+    lite, local_time,
     lookup::{describe, describe_partly, find, has_type, name, permission_name, topics},
-    queue_counts,
+    queue_counts::{self, Counts},
     retention::{self, Preview},
     unread,
 };
@@ -100,6 +105,16 @@ pub(crate) struct Update {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Updated<'a> {
+    topic: &'a Overview,
+    #[serde(flatten)]
+    hosts: HostSettings<'a>,
+    /// A dry run has no such key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    done: Option<&'a str>,
+}
+
 impl Update {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let session = &session.within(self.only_cluster(session).await?.as_deref()).await?;
@@ -145,21 +160,16 @@ impl Update {
         limits.extend(names_dedup.then(|| dedup::describe(deduplication.as_ref())));
         limits.extend(deduplication.as_ref().filter(|_| names_dedup).and_then(dedup::advice));
 
-        let mut json =
-            json!({ "topic": as_json(&topic), "brokers": queue_counts::as_json(&queues) });
-        json["expire_unread"] = queues.iter().any(unread::expires).into();
-        if let Some(settings) = &deduplication {
-            json["dedup"] = dedup::as_json(settings);
-        }
-
+        let topic = Overview::of(&topic);
+        let done = if altered.created { "created" } else { "updated" };
+        let hosts = HostSettings::of(&queues, deduplication.as_ref());
+        let json = Updated { topic: &topic, hosts, done: (!self.dry_run).then_some(done) };
         let report = if self.dry_run {
-            json["effects"] = json!(limits);
-            dry_run::update(json, &self.topic, altered.created, &altered.differences)
+            dry_run::update(json, &limits, &self.topic, altered.created, &altered.differences)
         } else {
-            let done = if altered.created { "created" } else { "updated" };
-            json["done"] = done.into();
             Report::new(json).line(format!("topic {} {done}", self.topic))
         };
+
         let report = limits.into_iter().fold(report, Report::line);
         let held = match self.read_queues.and(old) {
             Some(_) => describe(session, &self.topic).await?.queues,
@@ -396,24 +406,25 @@ fn permission(number: u8) -> Result<Permission> {
     }
 }
 
+#[derive(Serialize)]
+struct TopicList<'a> {
+    topics: &'a [Overview],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    leftovers: &'a [Leftover],
+}
+
 pub(crate) async fn list(session: &Session) -> Result<Report> {
-    let mut topics = topics(session).await?;
-    topics.sort_by(|a, b| name(a).cmp(name(b)));
-    let json = topics.iter().map(as_json).collect::<Vec<_>>();
-    let report = Report::new(json!({ "topics": json })).rows(table(&topics));
+    let mut topics: Vec<_> = topics(session).await?.iter().map(Overview::of).collect();
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
 
     // A topic with one broker group is deleted as a whole or not at all.
-    if topics.iter().all(|topic| topic.placement.len() < 2) {
-        return Ok(report);
-    }
-    let lagging = leftovers::lagging(session, false).await?;
-    let leftovers: Vec<_> = lagging.iter().filter_map(Leftover::of).collect();
-    if leftovers.is_empty() {
-        return Ok(report);
+    let mut leftovers = Vec::new();
+    if topics.iter().any(|topic| topic.placement.len() > 1) {
+        leftovers.extend(leftovers::lagging(session, false).await?.iter().filter_map(Leftover::of));
     }
 
-    let report = report.field("leftovers", leftovers.iter().map(Leftover::json).collect());
-    Ok(leftovers.iter().map(Leftover::line).fold(report, Report::line))
+    let report = Report::new(TopicList { topics: &topics, leftovers: &leftovers });
+    Ok(leftovers.iter().map(Leftover::line).fold(report.rows(table(&topics)), Report::line))
 }
 
 #[derive(Debug, Args)]
@@ -422,20 +433,36 @@ pub(crate) struct Status {
     topic: Topic,
 }
 
+#[derive(Serialize)]
+struct TopicStatus<'a> {
+    topic: Option<Overview>,
+    queues: Vec<Queue<'a>>,
+    #[serde(flatten)]
+    hosts: Option<HostSettings<'a>>,
+    /// Only a LITE topic has this key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attributes: Option<&'a BTreeMap<String, String>>,
+    #[serde(flatten)]
+    holds: &'a Holds,
+}
+
+#[derive(Serialize)]
+struct Queue<'a> {
+    broker: &'a str,
+    queue: u32,
+    min_offset: u64,
+    max_offset: u64,
+}
+
 impl Status {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let report = self.settings_and_queues(session).await?;
-        Ok(holds::add_to(report, session, &self.topic).await)
-    }
-
-    async fn settings_and_queues(&self, session: &Session) -> Result<Report> {
         let response = describe_partly(session, &self.topic).await?;
         Failure::of(response.error.clone().filter(|_| response.queues.is_empty()))?;
 
         let mut queues = response.queues;
         queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
         let mut rows = Rows::new(["broker", "queue", "min offset", "max offset", "messages"]);
-        let mut json = Vec::new();
+        let mut listed = Vec::new();
         for queue in &queues {
             let messages = queue.max_offset.saturating_sub(queue.min_offset);
             rows.push([
@@ -445,44 +472,50 @@ impl Status {
                 queue.max_offset.to_string(),
                 messages.to_string(),
             ]);
-            json.push(json!({
-                "broker": queue.broker_name,
-                "queue": queue.queue_id,
-                "min_offset": queue.min_offset,
-                "max_offset": queue.max_offset,
-            }));
-        }
-        let kept = retention_of(response.topic.as_ref());
-        let line = retention::describe(self.topic.as_str(), kept.ms, kept.bytes);
-        let topic = response.topic.as_ref().map(as_json);
-        if response.error.is_some() {
-            let report = Report::new(json!({ "topic": topic, "queues": json }));
-            return Ok(report.line(line).rows(rows).beside(response.error));
+            listed.push(Queue {
+                broker: &queue.broker_name,
+                queue: queue.queue_id,
+                min_offset: queue.min_offset,
+                max_offset: queue.max_offset,
+            });
         }
 
-        let counts = queue_counts::list(session, self.topic.as_str()).await?;
-        let mut json =
-            json!({ "topic": topic, "queues": json, "brokers": queue_counts::as_json(&counts) });
-        json["expire_unread"] = counts.iter().any(unread::expires).into();
-        let of_unread = unread::describe_topic(&self.topic, &counts, kept.bytes);
-
-        if !response.topic.is_some_and(|topic| has_type(&topic, MessageType::Lite)) {
-            let settings =
-                counts.iter().find_map(|config| config.keys.as_ref()?.deduplication.as_ref());
-            let mut lines = vec![line, of_unread];
-            if let Some(settings) = settings {
-                json["dedup"] = dedup::as_json(settings);
-                lines.push(dedup::describe(Some(settings)));
-            }
-            let report = lines.into_iter().fold(Report::new(json), Report::line);
-            return Ok(queue_counts::shown(report.rows(rows), &counts, &queues));
+        // The settings are left out if a broker group has not responded.
+        let name = self.topic.as_str();
+        let topic = response.topic.as_ref();
+        let is_complete = response.error.is_none();
+        let is_lite = is_complete && topic.is_some_and(|topic| has_type(topic, MessageType::Lite));
+        let counts =
+            if is_complete { queue_counts::list(session, name).await? } else { Vec::new() };
+        let dedup = counts.iter().find_map(|config| config.keys.as_ref()?.deduplication.as_ref());
+        let dedup = dedup.filter(|_| !is_lite);
+        let mut attributes = None;
+        if is_lite {
+            attributes = Some(lite::shown(session, LimitedKind::Topic, name).await);
         }
-        let attributes = json!(lite::shown(session, LimitedKind::Topic, self.topic.as_str()).await);
-        let note = format!(
-            "its messages are in lite topics (see listLiteTopics); attributes: {attributes}"
-        );
-        json["attributes"] = attributes;
-        Ok(Report::new(json).line(line).line(of_unread).line(note))
+        let holds = holds::list(session, &self.topic).await;
+
+        let json = TopicStatus {
+            topic: topic.map(Overview::of),
+            queues: listed,
+            hosts: is_complete.then(|| HostSettings::of(&counts, dedup)),
+            attributes: attributes.as_ref(),
+            holds: &holds,
+        };
+        let kept = retention_of(topic);
+        let mut lines = vec![retention::describe(name, kept.ms, kept.bytes)];
+        lines.extend(is_complete.then(|| unread::describe_topic(&self.topic, &counts, kept.bytes)));
+        lines.extend(dedup.map(|settings| dedup::describe(Some(settings))));
+
+        let report = lines.into_iter().fold(Report::new(json), Report::line);
+        let report = match attributes {
+            Some(attributes) => report.line(format!(
+                "its messages are in lite topics (see listLiteTopics); attributes: {}",
+                serde_json::to_string(&attributes)?
+            )),
+            None => queue_counts::shown(report.rows(rows), &counts, &queues),
+        };
+        Ok(holds.lines.into_iter().fold(report, Report::line).beside(response.error))
     }
 }
 
@@ -512,35 +545,76 @@ async fn check_unambiguous(session: &Session, topic: &Topic) -> Result<()> {
     Ok(())
 }
 
-fn table(topics: &[TopicInfo]) -> Rows {
+#[derive(Serialize)]
+struct Overview {
+    name: String,
+    message_type: String,
+    permission: String,
+    queues_per_broker: u32,
+    placement: Vec<Placement>,
+    version: u64,
+    retention_ms: u64,
+    retention_bytes: u64,
+}
+
+#[derive(Serialize)]
+struct Placement {
+    broker: String,
+    queues: u32,
+}
+
+impl Overview {
+    fn of(topic: &TopicInfo) -> Self {
+        let config = topic.config.clone().unwrap_or_default();
+        let placement = topic
+            .placement
+            .iter()
+            .map(|host| Placement { broker: host.broker_name.clone(), queues: host.queues });
+        Self {
+            name: config.topic,
+            message_type: attributes::describe(&config.accepts),
+            permission: permission_name(config.permission),
+            queues_per_broker: config.queues,
+            placement: placement.collect(),
+            version: topic.version,
+            retention_ms: topic.retention_ms,
+            retention_bytes: topic.retention_bytes,
+        }
+    }
+}
+
+/// The settings that each broker group keeps for a topic.
+#[derive(Serialize)]
+struct HostSettings<'a> {
+    brokers: Vec<Counts<'a>>,
+    expire_unread: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dedup: Option<DedupSettings<'a>>,
+}
+
+impl<'a> HostSettings<'a> {
+    fn of(hosts: &'a [QueueConfig], dedup: Option<&'a Deduplication>) -> Self {
+        Self {
+            brokers: hosts.iter().map(Counts::of).collect(),
+            expire_unread: hosts.iter().any(unread::expires),
+            dedup: dedup.map(DedupSettings::of),
+        }
+    }
+}
+
+fn table(topics: &[Overview]) -> Rows {
     let mut rows = Rows::new(["topic", "message type", "permission", "queues", "brokers"]);
     for topic in topics {
-        let config = topic.config.clone().unwrap_or_default();
-        let placement = |p: &Placement| format!("{}:{}", p.broker_name, p.queues);
+        let hosts = topic.placement.iter().map(|host| format!("{}:{}", host.broker, host.queues));
         rows.push([
-            config.topic.clone(),
-            attributes::describe(&config.accepts),
-            permission_name(config.permission),
-            topic.placement.iter().map(|p| p.queues).sum::<u32>().to_string(),
-            topic.placement.iter().map(placement).collect::<Vec<_>>().join(", "),
+            topic.name.clone(),
+            topic.message_type.clone(),
+            topic.permission.clone(),
+            topic.placement.iter().map(|host| host.queues).sum::<u32>().to_string(),
+            Vec::from_iter(hosts).join(", "),
         ]);
     }
     rows
-}
-
-fn as_json(topic: &TopicInfo) -> Value {
-    let config = topic.config.clone().unwrap_or_default();
-    let placement = |p: &Placement| json!({ "broker": p.broker_name, "queues": p.queues });
-    json!({
-        "name": config.topic,
-        "message_type": attributes::describe(&config.accepts),
-        "permission": permission_name(config.permission),
-        "queues_per_broker": config.queues,
-        "placement": topic.placement.iter().map(placement).collect::<Vec<_>>(),
-        "version": topic.version,
-        "retention_ms": topic.retention_ms,
-        "retention_bytes": topic.retention_bytes,
-    })
 }
 
 #[cfg(test)]

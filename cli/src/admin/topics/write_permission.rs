@@ -8,7 +8,7 @@ use proto::{
     queues::{can_read, is_internal, permission},
     v2::Permission,
 };
-use serde_json::json;
+use serde::Serialize;
 
 use super::{lookup, queue_counts};
 use crate::{
@@ -29,6 +29,13 @@ pub(crate) struct Wipe {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Wiped<'a> {
+    broker: &'a str,
+    closed: &'a [String],
+    alone: &'a [String],
+}
+
 impl Wipe {
     /// Topics with no other writable broker stay open: closing them would stop producers.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
@@ -44,13 +51,14 @@ impl Wipe {
         for topic in elsewhere {
             closed.push(put(session, topic, &broker, 0, None).await?);
         }
-        let json = json!({ "broker": broker, "closed": closed, "alone": alone });
+
         let line = if closed.is_empty() {
             format!("nothing was closed on {broker}")
         } else {
             format!("{broker} is no longer writable for {}", listed(&closed))
         };
-        let report = Report::new(json).line(line);
+        let report =
+            Report::new(Wiped { broker: &broker, closed: &closed, alone: &alone }).line(line);
         Ok(if alone.is_empty() { report } else { report.failing(only_writable(&broker, &alone)) })
     }
 }
@@ -60,6 +68,12 @@ pub(crate) struct Add {
     /// The broker's name.
     #[arg(short = 'b', long = "brokerName")]
     broker: String,
+}
+
+#[derive(Serialize)]
+struct Reopened<'a> {
+    broker: &'a str,
+    opened: &'a [String],
 }
 
 impl Add {
@@ -95,7 +109,7 @@ impl Add {
         } else {
             format!("{broker} is writable again for {}", listed(&opened))
         };
-        Ok(Report::new(json!({ "broker": broker, "opened": opened })).line(line))
+        Ok(Report::new(Reopened { broker: &broker, opened: &opened }).line(line))
     }
 }
 
@@ -138,11 +152,8 @@ pub(crate) fn only_writable(broker: &str, topics: &[String]) -> String {
 
 /// The topic's write count on a broker; `None` if the broker does not host it.
 fn queues(topic: &TopicInfo, broker: &str) -> Option<u32> {
-    topic
-        .placement
-        .iter()
-        .find(|placement| placement.broker_name == broker)
-        .map(|placement| placement.queues)
+    let placement = topic.placement.iter().find(|placement| placement.broker_name == broker)?;
+    Some(placement.queues)
 }
 
 /// Sets the topic's write count on a broker, and returns the topic's name.

@@ -14,7 +14,7 @@ use proto::{Topic, admin::TopicSpec, queues::is_internal, trace};
 
 use self::{
     pattern::Pattern,
-    plan::Plan,
+    plan::{LeftOut, Pending, Plan},
     verdict::{Examiner, Verdict},
 };
 use super::write_permission::one_broker;
@@ -94,6 +94,7 @@ impl Extend {
         let mut plan = Plan {
             broker: broker.to_owned(),
             excluded: excluded.into_iter().map(|topic| topic.topic).collect(),
+            dry_run: self.dry_run,
             ..Plan::default()
         };
 
@@ -111,10 +112,10 @@ impl Extend {
             .buffered(CONCURRENCY);
         while let Some((verdict, topic)) = verdicts.next().await {
             match verdict {
-                Ok(Verdict::Extend { queues }) => plan.pending.push((topic, queues)),
+                Ok(Verdict::Extend { queues }) => plan.pending.push(Pending { topic, queues }),
                 Ok(Verdict::Present) => plan.present.push(topic),
-                Ok(Verdict::LeaveOut(reason)) => plan.left_out.push((topic, reason)),
-                Err(refusal @ Failure::Rejected(_)) => plan.failed.push((topic, refusal)),
+                Ok(Verdict::LeaveOut(reason)) => plan.left_out.push(LeftOut { topic, reason }),
+                Err(refusal @ Failure::Rejected(_)) => plan.fail(topic, &refusal),
                 Err(failure) => bail!(failure),
             }
             bar.inc(1);
@@ -144,7 +145,7 @@ async fn apply(session: &Session, plan: &mut Plan) {
 
     while !plan.pending.is_empty() && !plan.is_interrupted() {
         let count = plan.pending.len().min(CONCURRENCY);
-        let topics: Vec<_> = plan.pending.drain(..count).map(|(topic, _)| topic).collect();
+        let topics: Vec<_> = plan.pending.drain(..count).map(|next| next.topic).collect();
         let changes = topics.iter().map(|topic| verdict::change(topic, &plan.broker));
         let calls = changes.map(|change| specs::alter(session, specs::topic_request(change)));
         let results = join_all(calls).await;
@@ -152,7 +153,7 @@ async fn apply(session: &Session, plan: &mut Plan) {
         for (topic, result) in topics.into_iter().zip(results) {
             match result {
                 Ok(_) => plan.extended.push(topic),
-                Err(failure) => plan.failed.push((topic, failure)),
+                Err(failure) => plan.fail(topic, &failure),
             }
         }
         bar.inc(count as u64);

@@ -1,6 +1,6 @@
 //! The topics of one `extendTopics`, sorted by what happens to them, and their report.
 
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::verdict::Reason;
 use crate::{
@@ -11,25 +11,54 @@ use crate::{
 /// No broker learns how a classic producer chooses its queue.
 const BLIND_SPOT: &str = "brokers cannot see a classic producer's queue selector, or an orderly or broadcasting consumer that has shut down. More queues reorder such messages, or make the broadcasting consumer skip some, so name their topics with --exclude";
 
-#[derive(Default)]
+#[derive(Default, Serialize)]
 pub(super) struct Plan {
     pub(super) broker: String,
-    /// The topics that are still to be extended, with the number of their new queues.
-    pub(super) pending: Vec<(String, u32)>,
+    pub(super) dry_run: bool,
+    pub(super) pending: Vec<Pending>,
     pub(super) extended: Vec<String>,
     pub(super) present: Vec<String>,
     pub(super) excluded: Vec<String>,
-    pub(super) left_out: Vec<(String, Reason)>,
-    pub(super) failed: Vec<(String, Failure)>,
+    pub(super) left_out: Vec<LeftOut>,
+    pub(super) failed: Vec<Failed>,
+}
+
+/// A topic that is still to be extended, with the number of its new queues.
+#[derive(Serialize)]
+#[serde(transparent)]
+pub(super) struct Pending {
+    pub(super) topic: String,
+    #[serde(skip)]
+    pub(super) queues: u32,
+}
+
+#[derive(Serialize)]
+pub(super) struct LeftOut {
+    pub(super) topic: String,
+    #[serde(flatten)]
+    pub(super) reason: Reason,
+}
+
+#[derive(Serialize)]
+pub(super) struct Failed {
+    topic: String,
+    error: String,
+    #[serde(skip)]
+    is_refused: bool,
 }
 
 impl Plan {
+    pub(super) fn fail(&mut self, topic: String, failure: &Failure) {
+        let is_refused = matches!(failure, Failure::Rejected(_));
+        self.failed.push(Failed { topic, error: failure.reason().to_owned(), is_refused });
+    }
+
     /// The report before any change.
     pub(super) fn preview(&self) -> Report {
-        let mut report = Report::new(self.json(true));
+        let mut report = Report::new(self);
         if !self.pending.is_empty() {
             let mut rows = Rows::new(["topic to extend", "new queues"]);
-            for (topic, queues) in &self.pending {
+            for Pending { topic, queues } in &self.pending {
                 rows.push([topic.clone(), queues.to_string()]);
             }
             report = report.rows(rows);
@@ -44,7 +73,7 @@ impl Plan {
     pub(super) fn result(&self) -> Report {
         let count = self.extended.len();
         let summary = format!("{count} topics were extended to {}", self.broker);
-        self.with_others(Report::new(self.json(false)), &summary).note(None)
+        self.with_others(Report::new(self), &summary).note(None)
     }
 
     /// A warning, if any topic is still to be extended.
@@ -56,18 +85,18 @@ impl Plan {
     fn with_others(&self, mut report: Report, summary: &str) -> Report {
         if !self.left_out.is_empty() {
             let mut rows = Rows::new(["topic left out", "reason"]);
-            for (topic, reason) in &self.left_out {
+            for LeftOut { topic, reason } in &self.left_out {
                 rows.push([topic.clone(), reason.text.clone()]);
             }
             report = report.rows(rows);
         }
-        if self.left_out.iter().any(|(_, reason)| reason.kind == "fifo") {
+        if self.left_out.iter().any(|topic| topic.reason.kind == "fifo") {
             report = report.line(
                 "FIFO topics keep their order if only gRPC producers send to them; --includeFifo extends them",
             );
         }
-        for (topic, failure) in &self.failed {
-            report = report.line(format!("{topic} failed: {}", failure.reason()));
+        for Failed { topic, error, .. } in &self.failed {
+            report = report.line(format!("{topic} failed: {error}"));
         }
         report = report.line(format!(
             "{summary}; {} were there already, {} are excluded, and {} are left out",
@@ -89,28 +118,6 @@ impl Plan {
 
     /// Whether a topic has failed for a reason that the others would meet too, such as an outage.
     pub(super) fn is_interrupted(&self) -> bool {
-        self.failed.iter().any(|(_, failure)| !matches!(failure, Failure::Rejected(_)))
-    }
-
-    fn json(&self, dry_run: bool) -> Value {
-        let pending = self.pending.iter().map(|(topic, _)| topic);
-        let left_out = self.left_out.iter().map(
-            |(topic, reason)| json!({ "topic": topic, "kind": reason.kind, "reason": reason.text }),
-        );
-        let failed = self
-            .failed
-            .iter()
-            .map(|(topic, failure)| json!({ "topic": topic, "error": failure.reason() }));
-
-        json!({
-            "broker": self.broker,
-            "dry_run": dry_run,
-            "extended": self.extended,
-            "pending": pending.collect::<Vec<_>>(),
-            "present": self.present,
-            "excluded": self.excluded,
-            "left_out": left_out.collect::<Vec<_>>(),
-            "failed": failed.collect::<Vec<_>>(),
-        })
+        self.failed.iter().any(|failed| !failed.is_refused)
     }
 }

@@ -10,6 +10,7 @@ use proto::{
     queues::can_write,
     v2::{MessageType, Permission},
 };
+use serde::Serialize;
 
 use crate::{
     admin::session::{Session, specs},
@@ -30,9 +31,11 @@ pub(super) enum Verdict {
 }
 
 /// Why a topic is left out.
+#[derive(Serialize)]
 pub(super) struct Reason {
     /// For scripts.
     pub(super) kind: &'static str,
+    #[serde(rename = "reason")]
     pub(super) text: String,
 }
 
