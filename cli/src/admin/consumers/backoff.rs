@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, bail};
 use proto::admin::ExponentialBackoff;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 pub(crate) use proto::spec::DEFAULT_BACKOFF_MS as DEFAULT_MS;
 
@@ -34,6 +34,20 @@ struct Exponential {
 #[serde(deny_unknown_fields)]
 struct Customized {
     next: Vec<u64>,
+}
+
+/// An exponential policy as the commands print it.
+#[derive(Serialize)]
+pub(super) struct ExponentialDelays {
+    initial_ms: u64,
+    max_ms: u64,
+    multiplier: u32,
+}
+
+impl ExponentialDelays {
+    pub(super) fn of(policy: ExponentialBackoff) -> Self {
+        Self { initial_ms: policy.initial_ms, max_ms: policy.max_ms, multiplier: policy.multiplier }
+    }
 }
 
 /// A policy in its wire form: a list of delays, or an exponential backoff.

@@ -6,12 +6,11 @@ use proto::{
     ConsumerGroup, Topic,
     admin::{ResetOffsets, operation::Kind, reset_offsets::To},
 };
-use serde_json::json;
+use serde::Serialize;
 
-use super::consumer_group;
-use crate::admin::operation;
+use super::{consumer_group, offsets::MovedOffset};
 use crate::{
-    admin::{session::Session, ui::confirmation::Confirmation},
+    admin::{operation, session::Session, ui::confirmation::Confirmation},
     failure::Failure,
     output::{Report, Rows},
 };
@@ -33,6 +32,14 @@ pub(crate) struct Clone {
     confirmation: Confirmation,
 }
 
+#[derive(Serialize)]
+struct Cloned<'a> {
+    from_group: &'a str,
+    group: &'a str,
+    topic: &'a str,
+    queues: Vec<MovedOffset>,
+}
+
 impl Clone {
     /// Copies each queue's committed offset, so the destination gets every message that the source
     /// has not finished, including those in flight.
@@ -48,8 +55,9 @@ impl Clone {
             )));
         }
         confirmation.get(&format!("copy offsets to consumer group {to} from {from} in {topic}"))?;
+
         let mut rows = Rows::new(["broker", "queue", "from", "to"]);
-        let mut json = Vec::new();
+        let mut moved = Vec::new();
         for queue in queues {
             let reset = ResetOffsets {
                 group: to.to_string(),
@@ -65,17 +73,16 @@ impl Clone {
                     reset.from_offset.to_string(),
                     reset.to_offset.to_string(),
                 ]);
-                json.push(json!({
-                    "broker": reset.broker_name,
-                    "queue": reset.queue_id,
-                    "from": reset.from_offset,
-                    "to": reset.to_offset,
-                }));
+                moved.push(MovedOffset::of(reset));
             }
         }
-        let json = json!({
-            "from_group": from.as_str(), "group": to.as_str(), "topic": topic.as_str(), "queues": json,
-        });
+
+        let json = Cloned {
+            from_group: from.as_str(),
+            group: to.as_str(),
+            topic: topic.as_str(),
+            queues: moved,
+        };
         Ok(Report::new(json).rows(rows))
     }
 }

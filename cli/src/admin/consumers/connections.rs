@@ -1,5 +1,7 @@
 //! consumerConnection, producerConnection.
 
+use std::collections::HashMap;
+
 use anyhow::Result;
 use clap::Args;
 use proto::{
@@ -7,7 +9,7 @@ use proto::{
     admin::{Connection, ListConnectionsRequest, ListConnectionsResponse},
     v2::ClientType,
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::{
     admin::session::Session,
@@ -23,11 +25,11 @@ pub(crate) struct Consumers {
 
 impl Consumers {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let response = connections(session).await?;
-        let mine = |c: &Connection| {
+        let mut response = connections(session).await?;
+        response.connections.retain(|c| {
             !is_producer(c) && self.group.as_ref().is_none_or(|group| c.group == group.as_str())
-        };
-        Ok(report(response, mine, true))
+        });
+        Ok(report(&response.connections, &response.conflicts))
     }
 }
 
@@ -40,12 +42,12 @@ pub(crate) struct Producers {
 
 impl Producers {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let response = connections(session).await?;
-        let mine = |c: &Connection| {
+        let mut response = connections(session).await?;
+        response.connections.retain(|c| {
             let topic = self.topic.as_ref();
             is_producer(c) && topic.is_none_or(|topic| c.topics.contains_key(topic.as_str()))
-        };
-        Ok(report(response, mine, false))
+        });
+        Ok(report(&response.connections, &[]))
     }
 }
 
@@ -55,16 +57,49 @@ pub(crate) async fn connections(session: &Session) -> Result<ListConnectionsResp
     Ok(response)
 }
 
-fn report(
-    response: ListConnectionsResponse,
-    wanted: impl Fn(&Connection) -> bool,
-    with_conflicts: bool,
-) -> Report {
+#[derive(Serialize)]
+struct Connections<'a> {
+    connections: Vec<Client<'a>>,
+    conflicts: &'a [String],
+}
+
+#[derive(Serialize)]
+struct Client<'a> {
+    client_id: &'a str,
+    group: &'a str,
+    last_seen_ms_ago: u64,
+    #[serde(flatten)]
+    details: ClientDetails<'a>,
+}
+
+/// Every field is null for a client that is not connected.
+#[derive(Default, Serialize)]
+pub(super) struct ClientDetails<'a> {
+    pub(super) r#type: Option<String>,
+    pub(super) address: Option<&'a str>,
+    pub(super) language: Option<&'a str>,
+    pub(super) version: Option<&'a str>,
+    topics: Option<&'a HashMap<String, String>>,
+}
+
+impl<'a> ClientDetails<'a> {
+    pub(super) fn of(one: &'a Connection) -> Self {
+        Self {
+            r#type: Some(client_type(one)),
+            address: Some(&one.address),
+            language: Some(&one.language),
+            version: Some(&one.version),
+            topics: Some(&one.topics),
+        }
+    }
+}
+
+fn report(connections: &[Connection], conflicts: &[String]) -> Report {
     let header =
         ["client id", "type", "group", "address", "language", "version", "last seen", "topics"];
     let mut rows = Rows::new(header);
-    let mut json = Vec::new();
-    for one in response.connections.iter().filter(|one| wanted(one)) {
+    let mut clients = Vec::new();
+    for one in connections {
         rows.push([
             one.client_id.clone(),
             client_type(one),
@@ -75,14 +110,16 @@ fn report(
             format!("{} ms ago", one.last_seen_ms_ago),
             topics(one),
         ]);
-        json.push(as_json(one));
+        clients.push(Client {
+            client_id: &one.client_id,
+            group: &one.group,
+            last_seen_ms_ago: one.last_seen_ms_ago,
+            details: ClientDetails::of(one),
+        });
     }
-    let conflicts = if with_conflicts { response.conflicts } else { Vec::new() };
-    let mut report = Report::new(json!({ "connections": json, "conflicts": conflicts })).rows(rows);
-    for conflict in conflicts {
-        report = report.line(format!("conflict: {conflict}"));
-    }
-    report
+
+    let report = Report::new(Connections { connections: clients, conflicts }).rows(rows);
+    conflicts.iter().map(|conflict| format!("conflict: {conflict}")).fold(report, Report::line)
 }
 
 /// A classic client sends the ordinal of its RocketMQ version.
@@ -96,34 +133,16 @@ pub(crate) fn is_producer(one: &Connection) -> bool {
     one.client_type == ClientType::Producer as i32
 }
 
-pub(crate) fn client_type(one: &Connection) -> String {
+fn client_type(one: &Connection) -> String {
     ClientType::try_from(one.client_type)
         .map_or_else(|_| one.client_type.to_string(), |kind| kind.as_str_name().to_owned())
 }
 
 fn topics(one: &Connection) -> String {
-    let mut topics: Vec<_> = one
-        .topics
-        .iter()
-        .map(
-            |(topic, filter)| {
-                if filter.is_empty() { topic.clone() } else { format!("{topic} ({filter})") }
-            },
-        )
-        .collect();
+    let describe = |(topic, filter): (&String, &String)| {
+        if filter.is_empty() { topic.clone() } else { format!("{topic} ({filter})") }
+    };
+    let mut topics: Vec<_> = one.topics.iter().map(describe).collect();
     topics.sort_unstable();
     topics.join(", ")
-}
-
-fn as_json(one: &Connection) -> Value {
-    json!({
-        "client_id": one.client_id,
-        "type": client_type(one),
-        "group": one.group,
-        "address": one.address,
-        "language": one.language,
-        "version": one.version,
-        "last_seen_ms_ago": one.last_seen_ms_ago,
-        "topics": one.topics,
-    })
 }

@@ -13,9 +13,13 @@ use proto::{
     lite::AllGroupAttributes,
     spec::{Order, attribute_changes},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
-use super::{backoff, group_options};
+use super::{
+    backoff::{self, ExponentialDelays},
+    group_options::{self, ChangedOptions},
+};
 use crate::{
     admin::{
         metadata::deletion,
@@ -72,27 +76,40 @@ pub(crate) struct Update {
     expire_unread: Option<bool>,
 }
 
+#[derive(Serialize)]
+struct Updated<'a> {
+    done: &'a str,
+    group: &'a str,
+    fifo: bool,
+    ignore_order: bool,
+    enabled: bool,
+    expire_unread: bool,
+    max_attempts: u32,
+    backoff_ms: Vec<u64>,
+    exponential_backoff: Option<ExponentialDelays>,
+}
+
 impl Update {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let session = &session.within(self.only_cluster(session).await?.as_deref()).await?;
         let is_new = find(session, &self.group).await?.is_none();
         let altered = specs::alter(session, specs::group_request(self.change(is_new)?)).await?;
+
         let done = if altered.created { "created" } else { "updated" };
         let spec = altered.group.unwrap_or_default();
         let backoff = spec.backoff.clone().unwrap_or_default();
-        let json = json!({
-            "done": done,
-            "group": spec.group,
-            "fifo": spec.fifo(),
-            "ignore_order": spec.ignore_order(),
-            "enabled": spec.enabled(),
-            "expire_unread": spec.expire_unread(),
-            "max_attempts": spec.max_attempts(),
-            "backoff_ms": backoff.steps_ms,
-            "exponential_backoff": backoff.exponential.map(|e| json!({
-                "initial_ms": e.initial_ms, "max_ms": e.max_ms, "multiplier": e.multiplier,
-            })),
-        });
+        let json = Updated {
+            done,
+            group: &spec.group,
+            fifo: spec.fifo(),
+            ignore_order: spec.ignore_order(),
+            enabled: spec.enabled(),
+            expire_unread: spec.expire_unread(),
+            max_attempts: spec.max_attempts(),
+            backoff_ms: backoff.steps_ms,
+            exponential_backoff: backoff.exponential.map(ExponentialDelays::of),
+        };
+
         let attributes = AllGroupAttributes::parse(&spec.attributes)?;
         let order = match attributes.base.bind_topic {
             Some(topic) if attributes.wildcard.is_some() => format!("all lite topics of {topic}"),
@@ -163,6 +180,12 @@ pub(crate) struct DeleteGroup {
     flags: OperationFlags,
 }
 
+#[derive(Serialize)]
+struct Deleted<'a> {
+    done: &'a str,
+    group: &'a str,
+}
+
 impl DeleteGroup {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let session = &session.within(self.cluster.as_deref()).await?;
@@ -191,8 +214,7 @@ impl DeleteGroup {
 
         let (done, words) =
             if exists { ("deleted", "deleted") } else { ("absent", "does not exist") };
-        let json = json!({ "done": done, "group": group.as_str() });
-        Ok(Report::new(json)
+        Ok(Report::new(Deleted { done, group: group.as_str() })
             .line(format!("consumer group {group} {words}; offsets kept"))
             .note(remains))
     }
@@ -234,14 +256,14 @@ impl Settings {
         let Some(config) = find(session, &self.group).await? else {
             bail!(Failure::Rejected(format!("consumer group {} does not exist", self.group)));
         };
-        let mut json = settings_json(&config);
-        let attributes = lite::shown(session, LimitedKind::Group, self.group.as_str()).await;
-        if !attributes.is_empty() {
-            json["attributes"] = json!(attributes);
-        }
-        for options in group_options::list(session, self.group.as_str()).await? {
-            group_options::add_to_json(&options, &mut json);
-        }
+
+        let mut settings = GroupSettings::of(&config);
+        settings.attributes = lite::shown(session, LimitedKind::Group, self.group.as_str()).await;
+        let mut options = group_options::list(session, self.group.as_str()).await?;
+        settings.options = options.pop().map(ChangedOptions::of);
+
+        // The table has a row for each key of the JSON.
+        let json = serde_json::to_value(settings)?;
         let mut rows = Rows::new(["setting", "value"]);
         for (name, value) in json.as_object().into_iter().flatten() {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -251,38 +273,59 @@ impl Settings {
     }
 }
 
+#[derive(Serialize)]
+pub(crate) struct GroupSettings {
+    group: String,
+    consume_enable: bool,
+    consume_message_orderly: bool,
+    retry_max_times: u32,
+    retry_policy: RetryPolicy,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    attributes: BTreeMap<String, String>,
+    #[serde(flatten)]
+    options: Option<ChangedOptions>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum RetryPolicy {
+    Exponential(ExponentialDelays),
+    Steps(Vec<u64>),
+}
+
+impl GroupSettings {
+    fn of(config: &GroupConfig) -> Self {
+        Self {
+            group: config.group.clone(),
+            consume_enable: !config.disabled,
+            consume_message_orderly: config.fifo,
+            retry_max_times: config.max_attempts.saturating_sub(1),
+            retry_policy: match config.exponential_backoff {
+                Some(policy) => RetryPolicy::Exponential(ExponentialDelays::of(policy)),
+                None => RetryPolicy::Steps(config.backoff_ms.clone()),
+            },
+            attributes: BTreeMap::new(),
+            options: None,
+        }
+    }
+}
+
 /// The settings of every group, by name.
-pub(crate) async fn all_settings(session: &Session) -> Result<Vec<Value>> {
+pub(crate) async fn all_settings(session: &Session) -> Result<Vec<GroupSettings>> {
     let mut all = groups(session).await?;
     all.sort_by(|a, b| a.group.cmp(&b.group));
     let options = group_options::list(session, "").await?;
     let options: BTreeMap<_, _> = options.iter().map(|options| (&options.group, options)).collect();
-    let settings = |config: &GroupConfig| {
-        let mut json = settings_json(config);
-        if let Some(options) = options.get(&config.group) {
-            group_options::add_to_json(options, &mut json);
-        }
-        json
+
+    let settings = |config: &GroupConfig| GroupSettings {
+        options: options.get(&config.group).map(|&options| ChangedOptions::of(options.clone())),
+        ..GroupSettings::of(config)
     };
     Ok(all.iter().map(settings).collect())
 }
 
 pub(crate) fn settings_json(config: &GroupConfig) -> Value {
-    let waits = match &config.exponential_backoff {
-        Some(policy) => json!({
-            "initial_ms": policy.initial_ms,
-            "max_ms": policy.max_ms,
-            "multiplier": policy.multiplier,
-        }),
-        None => json!(config.backoff_ms),
-    };
-    json!({
-        "group": config.group,
-        "consume_enable": !config.disabled,
-        "consume_message_orderly": config.fifo,
-        "retry_max_times": config.max_attempts.saturating_sub(1),
-        "retry_policy": waits,
-    })
+    serde_json::to_value(GroupSettings::of(config)).expect("the keys of the settings are strings")
 }
 
 /// Messages that the group has yet to finish, those in flight included.

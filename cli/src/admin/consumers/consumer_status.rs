@@ -1,6 +1,6 @@
 //! consumerStatus.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -8,10 +8,11 @@ use proto::{
     ClientId, ConsumerGroup,
     admin::{Connection, InFlight, ListInFlightRequest, ListInFlightResponse},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::{
-    connections, consumer_group, handovers,
+    connections::{self, ClientDetails},
+    consumer_group, handovers,
     held_back::{Backlog, Blocker},
 };
 use crate::{
@@ -32,11 +33,35 @@ pub(crate) struct Status {
     client: Option<ClientId>,
 }
 
+#[derive(Serialize)]
+struct GroupStatus<'a> {
+    group: &'a str,
+    lag: u64,
+    ready: u64,
+    consumers: &'a [Consumer<'a>],
+    conflicts: &'a [String],
+    truncated: bool,
+    enabled: bool,
+    waiting: u64,
+    not_examined: u64,
+    blocked_by: &'a [Blocker],
+}
+
+#[derive(Serialize)]
+struct Consumer<'a> {
+    client_id: &'a str,
+    connected: bool,
+    #[serde(flatten)]
+    details: ClientDetails<'a>,
+    #[serde(flatten)]
+    held: InFlightStats,
+}
+
 /// A consumer's in-flight messages.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Default, Serialize)]
 struct InFlightStats {
-    messages: u64,
-    oldest_ms: u64,
+    in_flight: u64,
+    oldest_since_ms: Option<u64>,
     redelivered: u64,
 }
 
@@ -45,73 +70,24 @@ impl Status {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let group = self.group.to_string();
         let response = connections::connections(session).await?;
-        let mine: Vec<&Connection> = response
-            .connections
-            .iter()
-            .filter(|one| one.group == group)
-            .filter(|one| self.client.as_ref().is_none_or(|id| one.client_id == id.as_str()))
-            .collect();
         let queues = consumer_group::queues(session, &group, None).await?;
         let request = ListInFlightRequest { group: group.clone(), ..Default::default() };
         let ListInFlightResponse { messages: deliveries, truncated, .. } =
             session.partial(request).await?;
-        let in_flight = by_client(&deliveries);
-        let connected: BTreeSet<&str> = mine.iter().map(|one| one.client_id.as_str()).collect();
-        let gone = |id: &&String| {
-            !connected.contains(id.as_str())
-                && self.client.as_ref().is_none_or(|wanted| wanted.as_str() == id.as_str())
-        };
-        if mine.is_empty() && in_flight.keys().filter(gone).count() == 0 {
+
+        let mut consumers = consumers(&group, &response.connections, &deliveries);
+        if let Some(client) = &self.client {
+            consumers.retain(|consumer| consumer.client_id == client.as_str());
+        }
+        if consumers.is_empty() {
             let why = match &self.client {
                 Some(client) => format!("{client} is not connected and holds nothing of {group}"),
                 None => format!("no consumer of {group} is connected; see consumerProgress"),
             };
             bail!(Failure::Rejected(why));
         }
-        let header =
-            ["client id", "type", "address", "language", "version", "holds", "again", "oldest", ""];
-        let mut rows = Rows::new(header);
-        let mut json = Vec::new();
-        let none = InFlightStats::default();
-        let one = |id: &str, connection: Option<&Connection>| {
-            let in_flight = in_flight.get(id).unwrap_or(&none);
-            let of = |field: fn(&Connection) -> String| connection.map(field).unwrap_or_default();
-            let row = [
-                id.to_owned(),
-                of(connections::client_type),
-                of(|c| c.address.clone()),
-                of(|c| c.language.clone()),
-                of(|c| c.version.clone()),
-                in_flight.messages.to_string(),
-                in_flight.redelivered.to_string(),
-                if in_flight.messages == 0 {
-                    "-".to_owned()
-                } else {
-                    format_time(in_flight.oldest_ms)
-                },
-                if connection.is_some() { String::new() } else { "not connected".to_owned() },
-            ];
-            let json = json!({
-                "client_id": id,
-                "connected": connection.is_some(),
-                "type": connection.map(connections::client_type),
-                "address": connection.map(|c| &c.address),
-                "language": connection.map(|c| &c.language),
-                "version": connection.map(|c| &c.version),
-                "topics": connection.map(|c| &c.topics),
-                "in_flight": in_flight.messages,
-                "redelivered": in_flight.redelivered,
-                "oldest_since_ms": (in_flight.messages > 0).then_some(in_flight.oldest_ms),
-            });
-            (row, json)
-        };
-        let present = mine.iter().map(|c| one(&c.client_id, Some(c)));
-        let absent = in_flight.keys().filter(gone).map(|id| one(id, None));
-        for (row, line) in present.chain(absent) {
-            rows.push(row);
-            json.push(line);
-        }
-        let lag: u64 = queues.iter().map(consumer_group::lag).sum();
+
+        let lag = queues.iter().map(consumer_group::lag).sum();
         let config = consumer_group::find(session, &self.group).await?.unwrap_or_default();
         let backlog = match (config.disabled, config.fifo) {
             (true, _) => Backlog::default(),
@@ -122,16 +98,23 @@ impl Status {
             },
         };
         let ready = backlog.ready;
-        let mut conflicts = response.conflicts.clone();
+        let mut conflicts = response.conflicts;
         conflicts.retain(|conflict| conflict.starts_with(&group));
-        let json = json!({
-            "group": group, "lag": lag, "ready": ready, "consumers": json,
-            "conflicts": conflicts, "truncated": truncated,
-            "enabled": !config.disabled, "waiting": backlog.waiting(), "not_examined": backlog.unknown,
-            "blocked_by": backlog.blockers.iter().map(blocker_json).collect::<Vec<_>>(),
-        });
+
+        let json = GroupStatus {
+            group: &group,
+            lag,
+            ready,
+            consumers: &consumers,
+            conflicts: &conflicts,
+            truncated,
+            enabled: !config.disabled,
+            waiting: backlog.waiting(),
+            not_examined: backlog.unknown,
+            blocked_by: &backlog.blockers,
+        };
         let mut report = Report::new(json)
-            .rows(rows)
+            .rows(table(&consumers))
             .line(format!("total lag: {lag}, of which {ready} could be delivered now"));
         if config.disabled {
             report = report.line("the consumer group is disabled; see updateSubGroup -s true");
@@ -141,12 +124,60 @@ impl Status {
         for conflict in conflicts {
             report = report.line(format!("conflict: {conflict}"));
         }
-        Ok(if truncated {
-            report.line("more messages are in flight than were counted")
-        } else {
-            report
-        })
+        if truncated {
+            report = report.line("more messages are in flight than were counted");
+        }
+        Ok(report)
     }
+}
+
+/// The connected consumers of a group, and then those that are gone but still hold messages.
+fn consumers<'a>(
+    group: &str,
+    connections: &'a [Connection],
+    deliveries: &'a [InFlight],
+) -> Vec<Consumer<'a>> {
+    let mut held = by_client(deliveries);
+    let members = connections.iter().filter(|one| one.group == group);
+    let mut consumers = Vec::from_iter(members.map(|one| Consumer {
+        client_id: &one.client_id,
+        connected: true,
+        details: ClientDetails::of(one),
+        held: held.get(one.client_id.as_str()).copied().unwrap_or_default(),
+    }));
+
+    for consumer in &consumers {
+        held.remove(consumer.client_id);
+    }
+    for (client_id, held) in held {
+        consumers.push(Consumer {
+            client_id,
+            connected: false,
+            details: ClientDetails::default(),
+            held,
+        });
+    }
+    consumers
+}
+
+fn table(consumers: &[Consumer<'_>]) -> Rows {
+    let header =
+        ["client id", "type", "address", "language", "version", "holds", "again", "oldest", ""];
+    let mut rows = Rows::new(header);
+    for &Consumer { client_id, connected, ref details, held } in consumers {
+        rows.push([
+            client_id.to_owned(),
+            details.r#type.clone().unwrap_or_default(),
+            details.address.unwrap_or_default().to_owned(),
+            details.language.unwrap_or_default().to_owned(),
+            details.version.unwrap_or_default().to_owned(),
+            held.in_flight.to_string(),
+            held.redelivered.to_string(),
+            held.oldest_since_ms.map_or_else(|| "-".to_owned(), format_time),
+            if connected { String::new() } else { "not connected".to_owned() },
+        ]);
+    }
+    rows
 }
 
 fn waiting_lines(backlog: &Backlog) -> Vec<String> {
@@ -175,25 +206,14 @@ fn waiting_lines(backlog: &Backlog) -> Vec<String> {
     lines
 }
 
-fn blocker_json(Blocker { delivery, message_group, waiting }: &Blocker) -> Value {
-    json!({
-        "topic": delivery.topic, "broker": delivery.broker_name, "queue": delivery.queue_id,
-        "offset": delivery.offset, "client_id": delivery.client_id, "due_ms": delivery.due_ms,
-        "message_group": message_group, "waiting": waiting,
-    })
-}
-
-fn by_client(deliveries: &[InFlight]) -> BTreeMap<String, InFlightStats> {
-    let mut all: BTreeMap<String, InFlightStats> = BTreeMap::new();
+fn by_client(deliveries: &[InFlight]) -> BTreeMap<&str, InFlightStats> {
+    let mut all = BTreeMap::<_, InFlightStats>::new();
     // A group that no broker knows yet has no messages in flight.
     for one in deliveries.iter().filter(|one| !one.waits) {
-        let in_flight = all.entry(one.client_id.clone()).or_default();
-        in_flight.oldest_ms = match in_flight.messages {
-            0 => one.since_ms,
-            _ => in_flight.oldest_ms.min(one.since_ms),
-        };
-        in_flight.messages += 1;
-        in_flight.redelivered += u64::from(one.attempt > 1);
+        let held = all.entry(one.client_id.as_str()).or_default();
+        held.oldest_since_ms = Some(held.oldest_since_ms.unwrap_or(u64::MAX).min(one.since_ms));
+        held.in_flight += 1;
+        held.redelivered += u64::from(one.attempt > 1);
     }
     all
 }

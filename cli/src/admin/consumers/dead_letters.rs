@@ -9,7 +9,7 @@ use proto::{
     admin::{RedriveDeadLetters, message_count::Kind::Resent, operation::Kind},
 };
 use raftmq_admin::Summary;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     admin::{
@@ -48,6 +48,15 @@ pub(crate) struct Redrive {
     flags: OperationFlags,
 }
 
+#[derive(Serialize)]
+struct Redriven<'a> {
+    group: &'a str,
+    count: u64,
+    other_groups: &'a BTreeSet<String>,
+    stranded: u64,
+    dry_run: bool,
+}
+
 impl Redrive {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let group = self.group.as_str();
@@ -73,15 +82,14 @@ impl Redrive {
         };
 
         let count = summary.count(Resent, group);
-        let stranded: u64 = summary.staying().iter().map(|item| item.count).sum();
+        let stranded = summary.staying().iter().map(|item| item.count).sum();
         let mut others = BTreeSet::from_iter(summary.effects().into_iter().map(|item| item.group));
         others.remove(group);
-        let mut report = Report::new(json!({
-            "group": group, "count": count, "other_groups": others, "stranded": stranded,
-            "dry_run": summary.is_plan(),
-        }));
+        let dry_run = summary.is_plan();
+        let mut report =
+            Report::new(Redriven { group, count, other_groups: &others, stranded, dry_run });
 
-        if summary.is_plan() {
+        if dry_run {
             let line = format!("dry run: would redrive {count} dead letters of {group}");
             return Ok(operation::report(&summary, report.line(line)));
         }

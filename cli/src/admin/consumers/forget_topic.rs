@@ -7,7 +7,7 @@ use proto::{
     admin::{GroupTopic, message_count::Kind::Unread, operation::Kind},
 };
 use raftmq_admin::Summary;
-use serde_json::json;
+use serde::Serialize;
 
 use super::consumer_group;
 use crate::{
@@ -28,6 +28,15 @@ pub(crate) struct Forget {
     topic: Topic,
     #[command(flatten)]
     flags: OperationFlags,
+}
+
+#[derive(Serialize)]
+struct Forgotten<'a> {
+    group: &'a str,
+    topic: &'a str,
+    dry_run: bool,
+    unread: u64,
+    brokers: Vec<String>,
 }
 
 impl Forget {
@@ -56,10 +65,13 @@ impl Forget {
             )
         };
 
-        let json = json!({
-            "group": group.as_str(), "topic": topic.as_str(), "dry_run": flags.dry_run,
-            "unread": count, "brokers": summary.brokers(),
-        });
+        let json = Forgotten {
+            group: group.as_str(),
+            topic: topic.as_str(),
+            dry_run: flags.dry_run,
+            unread: count,
+            brokers: summary.brokers(),
+        };
         Ok(operation::report(&summary, Report::new(json).line(line)))
     }
 }

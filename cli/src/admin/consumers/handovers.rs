@@ -5,11 +5,11 @@ use clap::{ArgGroup, Args};
 use proto::{
     ConsumerGroup, Topic,
     admin::{
-        Error, GroupTopic, HandoverBacklog, HeldQueue, ListHandoversRequest, ListHandoversResponse,
+        GroupTopic, HandoverBacklog, HeldQueue, ListHandoversRequest, ListHandoversResponse,
         error::Fate, operation::Kind,
     },
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::{
     admin::{
@@ -30,25 +30,51 @@ pub(crate) struct Status {
     group: Option<ConsumerGroup>,
 }
 
+#[derive(Serialize)]
+struct Handovers<'a> {
+    held: &'a [Held<'a>],
+    waiting_for: &'a [Backlog<'a>],
+    unconfirmed: &'a [String],
+}
+
+#[derive(Serialize)]
+struct Held<'a> {
+    topic: &'a str,
+    group: &'a str,
+    broker: &'a str,
+    queue: u32,
+    messages: u64,
+}
+
+#[derive(Serialize)]
+struct Backlog<'a> {
+    topic: &'a str,
+    group: &'a str,
+    broker: &'a str,
+    queue: u32,
+    undelivered: u64,
+    unacknowledged: u64,
+}
+
 impl Status {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let listed = list(session, self.topic.as_ref(), self.group.as_ref()).await?;
-        let mut report = Report::new(json!({
-            "held": listed.held.iter().map(held_json).collect::<Vec<_>>(),
-            "waiting_for": listed.backlogs.iter().map(backlog_json).collect::<Vec<_>>(),
-            "unconfirmed": listed.unconfirmed,
-        }));
-        if !listed.held.is_empty() {
+        let held = &Vec::from_iter(listed.held.iter().map(Held::of));
+        let waiting_for = &Vec::from_iter(listed.backlogs.iter().map(Backlog::of));
+
+        let mut report =
+            Report::new(Handovers { held, waiting_for, unconfirmed: &listed.unconfirmed });
+        if !held.is_empty() {
             report = report
                 .line("these queues hold back the message groups that they have taken over:")
-                .rows(held_rows(&listed.held));
+                .rows(held_rows(held));
         } else if listed.error.is_none() {
             report = report.line("no queue waits for a hand-over");
         }
-        if !listed.backlogs.is_empty() {
+        if !waiting_for.is_empty() {
             report = report
                 .line("until these earlier messages are consumed:")
-                .rows(backlog_rows(&listed.backlogs));
+                .rows(backlog_rows(waiting_for));
         }
         if !listed.unconfirmed.is_empty() {
             report = report.line(format!(
@@ -56,10 +82,14 @@ impl Status {
                 listed.unconfirmed.join(", ")
             ));
         }
-        if listed.error.is_some() {
-            report = report.line("held queues also wait for every broker that does not respond");
+
+        // The report on the brokers that responded is printed before the error of the others.
+        let Some(error) = listed.error else { return Ok(report) };
+        if error.fate() == Fate::Rejected {
+            bail!(Failure::Rejected(error.message));
         }
-        with_error(report, listed.error)
+        let report = report.line("held queues also wait for every broker that does not respond");
+        Ok(report.not_done(error.message))
     }
 }
 
@@ -73,6 +103,11 @@ pub(crate) struct Release {
     flags: OperationFlags,
 }
 
+#[derive(Serialize)]
+pub(super) struct Released<'a, T> {
+    pub(super) released: &'a [T],
+}
+
 impl Release {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let Self { topic, group, flags } = self;
@@ -80,9 +115,9 @@ impl Release {
         let question = format!("let {group} get messages of {topic} before earlier ones");
         let summary = flags.run(session, Kind::ReleaseHandover(names), |_| Some(question)).await?;
 
-        let released: Vec<_> = summary.outcomes().flat_map(|one| one.released.clone()).collect();
-        let report =
-            Report::new(json!({ "released": released.iter().map(held_json).collect::<Vec<_>>() }));
+        let released: Vec<_> =
+            summary.outcomes().flat_map(|one| &one.released).map(Held::of).collect();
+        let report = Report::new(Released { released: &released });
         let report = if released.is_empty() {
             report.line("no queue was released")
         } else if summary.is_plan() {
@@ -91,15 +126,6 @@ impl Release {
             report.line("these queues no longer wait:").rows(held_rows(&released))
         };
         Ok(operation::report(&summary, report))
-    }
-}
-
-/// The report on the brokers that responded is printed before the error of the others.
-fn with_error(report: Report, error: Option<Error>) -> Result<Report> {
-    match error {
-        None => Ok(report),
-        Some(error) if error.fate() == Fate::Rejected => bail!(Failure::Rejected(error.message)),
-        Some(error) => Ok(report.not_done(error.message)),
     }
 }
 
@@ -137,43 +163,47 @@ fn waits_for(queue: &HeldQueue, backlog: &HandoverBacklog) -> bool {
         && backlog.placement_version < queue.placement_version
 }
 
-fn held_rows(queues: &[HeldQueue]) -> Rows {
+impl<'a> Held<'a> {
+    fn of(held: &'a HeldQueue) -> Self {
+        let HeldQueue { topic, group, broker_name: broker, .. } = held;
+        Self { topic, group, broker, queue: held.queue_id, messages: held.messages }
+    }
+}
+
+impl<'a> Backlog<'a> {
+    fn of(backlog: &'a HandoverBacklog) -> Self {
+        let HandoverBacklog { topic, group, broker_name: broker, .. } = backlog;
+        let HandoverBacklog { queue_id: queue, undelivered, unacknowledged, .. } = *backlog;
+        Self { topic, group, broker, queue, undelivered, unacknowledged }
+    }
+}
+
+fn held_rows(queues: &[Held<'_>]) -> Rows {
     let mut rows = Rows::new(["topic", "group", "broker", "queue", "unconsumed since the change"]);
-    for queue in queues {
+    for &Held { topic, group, broker, queue, messages } in queues {
         rows.push([
-            queue.topic.clone(),
-            queue.group.clone(),
-            queue.broker_name.clone(),
-            queue.queue_id.to_string(),
-            queue.messages.to_string(),
+            topic.into(),
+            group.into(),
+            broker.into(),
+            queue.to_string(),
+            messages.to_string(),
         ]);
     }
     rows
 }
 
-fn backlog_rows(backlogs: &[HandoverBacklog]) -> Rows {
+fn backlog_rows(backlogs: &[Backlog<'_>]) -> Rows {
     let mut rows =
         Rows::new(["topic", "group", "broker", "queue", "undelivered", "unacknowledged"]);
     for backlog in backlogs {
         rows.push([
-            backlog.topic.clone(),
-            backlog.group.clone(),
-            backlog.broker_name.clone(),
-            backlog.queue_id.to_string(),
+            backlog.topic.to_owned(),
+            backlog.group.to_owned(),
+            backlog.broker.to_owned(),
+            backlog.queue.to_string(),
             backlog.undelivered.to_string(),
             backlog.unacknowledged.to_string(),
         ]);
     }
     rows
-}
-
-fn held_json(queue: &HeldQueue) -> Value {
-    json!({ "topic": queue.topic, "group": queue.group, "broker": queue.broker_name, "queue": queue.queue_id, "messages": queue.messages })
-}
-
-fn backlog_json(backlog: &HandoverBacklog) -> Value {
-    json!({
-        "topic": backlog.topic, "group": backlog.group, "broker": backlog.broker_name, "queue": backlog.queue_id,
-        "undelivered": backlog.undelivered, "unacknowledged": backlog.unacknowledged,
-    })
 }

@@ -6,6 +6,7 @@ use proto::{
     admin::{InFlight, MessageCursor, QueueProgress, ScanMessagesRequest, StoredMessage},
     clock::wall_now,
 };
+use serde::Serialize;
 
 use crate::{
     admin::{messages::scan, session::Session},
@@ -16,10 +17,26 @@ use crate::{
 const MAX_READ: u64 = 10_000;
 
 /// A delivery, and the later messages of its message group.
+#[derive(Serialize)]
 pub(super) struct Blocker {
+    #[serde(flatten, with = "Delivery")]
     pub(super) delivery: InFlight,
     pub(super) message_group: Option<String>,
     pub(super) waiting: u64,
+}
+
+/// The fields of a blocker's delivery that are printed.
+#[derive(Serialize)]
+#[serde(remote = "InFlight")]
+struct Delivery {
+    topic: String,
+    #[serde(rename = "broker")]
+    broker_name: String,
+    #[serde(rename = "queue")]
+    queue_id: u32,
+    offset: u64,
+    client_id: String,
+    due_ms: u64,
 }
 
 /// The unconsumed messages that no consumer holds.

@@ -6,7 +6,7 @@ use proto::{
     ConsumerGroup, Topic,
     admin::{InFlight, ListInFlightRequest},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::{
     admin::{session::Session, ui::time::format_time},
@@ -32,6 +32,27 @@ pub(crate) struct List {
     max: u32,
 }
 
+#[derive(Serialize)]
+struct Listed<'a> {
+    group: &'a str,
+    messages: Vec<Message<'a>>,
+    truncated: bool,
+}
+
+#[derive(Serialize)]
+struct Message<'a> {
+    topic: &'a str,
+    broker: &'a str,
+    queue: u32,
+    offset: u64,
+    client_id: &'a str,
+    attempt: u32,
+    since_ms: u64,
+    due_ms: Option<u64>,
+    auto_renew: bool,
+    waits: bool,
+}
+
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let topic = self.topic.map(|topic| topic.to_string()).unwrap_or_default();
@@ -42,7 +63,20 @@ impl List {
         let header =
             ["topic", "broker", "queue", "offset", "held by", "attempt", "since", "due", ""];
         let mut rows = Rows::new(header);
+        let mut messages = Vec::new();
         for in_flight in &response.messages {
+            let message = Message {
+                topic: &in_flight.topic,
+                broker: &in_flight.broker_name,
+                queue: in_flight.queue_id,
+                offset: in_flight.offset,
+                client_id: &in_flight.client_id,
+                attempt: in_flight.attempt,
+                since_ms: in_flight.since_ms,
+                due_ms: (!in_flight.waits).then_some(in_flight.due_ms),
+                auto_renew: in_flight.auto_renew,
+                waits: in_flight.waits,
+            };
             rows.push([
                 in_flight.topic.clone(),
                 in_flight.broker_name.clone(),
@@ -51,14 +85,14 @@ impl List {
                 in_flight.client_id.clone(),
                 in_flight.attempt.to_string(),
                 format_time(in_flight.since_ms),
-                due(in_flight),
+                message.due_ms.map_or_else(|| "-".to_owned(), format_time),
                 state(in_flight).to_owned(),
             ]);
+            messages.push(message);
         }
-        let json: Vec<_> = response.messages.iter().map(as_json).collect();
-        let group = self.group.as_str();
+
         let truncated = response.truncated;
-        let json = json!({ "group": group, "messages": json, "truncated": truncated });
+        let json = Listed { group: self.group.as_str(), messages, truncated };
         let report = Report::new(json).rows(rows).beside(response.error);
         if !truncated {
             return Ok(report);
@@ -73,29 +107,10 @@ impl List {
     }
 }
 
-fn due(in_flight: &InFlight) -> String {
-    if in_flight.waits { "-".to_owned() } else { format_time(in_flight.due_ms) }
-}
-
 fn state(in_flight: &InFlight) -> &'static str {
     match (in_flight.waits, in_flight.auto_renew) {
         (true, _) => "waits for its message group",
         (false, true) => "renewed while the client is connected",
         (false, false) => "",
     }
-}
-
-fn as_json(in_flight: &InFlight) -> Value {
-    json!({
-        "topic": in_flight.topic,
-        "broker": in_flight.broker_name,
-        "queue": in_flight.queue_id,
-        "offset": in_flight.offset,
-        "client_id": in_flight.client_id,
-        "attempt": in_flight.attempt,
-        "since_ms": in_flight.since_ms,
-        "due_ms": (!in_flight.waits).then_some(in_flight.due_ms),
-        "auto_renew": in_flight.auto_renew,
-        "waits": in_flight.waits,
-    })
 }

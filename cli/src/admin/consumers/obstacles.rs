@@ -4,12 +4,24 @@ use proto::ConsumerGroup;
 use proto::admin::GroupStats;
 use proto::text::escaped;
 use raftmq_admin::wording::{self, Finding};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 /// What the leaders have found.
 pub(super) struct Obstacles {
     group: ConsumerGroup,
     found: Vec<Finding>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Obstacle<'a> {
+    kind: String,
+    broker: &'a str,
+    topic: Option<&'a String>,
+    queue: Option<u32>,
+    offset: Option<u64>,
+    client: Option<&'a String>,
+    reason: String,
+    remedy: String,
 }
 
 impl Obstacles {
@@ -25,21 +37,19 @@ impl Obstacles {
         self.found.is_empty()
     }
 
-    pub(super) fn json(&self) -> Value {
-        let describe = |Finding { broker_name, obstacle, reason, remedy }: &Finding| {
-            let text = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-            json!({
-                "kind": obstacle.kind().as_str_name().to_lowercase(),
-                "broker": broker_name,
-                "topic": text(&obstacle.topic),
-                "queue": obstacle.queue_id,
-                "offset": obstacle.offset,
-                "client": text(&obstacle.client),
-                "reason": reason.to_string(),
-                "remedy": remedy.to_string(),
-            })
-        };
-        self.found.iter().map(describe).collect()
+    pub(super) fn json(&self) -> Vec<Obstacle<'_>> {
+        let all =
+            self.found.iter().map(|Finding { broker_name, obstacle, reason, remedy }| Obstacle {
+                kind: obstacle.kind().as_str_name().to_lowercase(),
+                broker: broker_name,
+                topic: Some(&obstacle.topic).filter(|topic| !topic.is_empty()),
+                queue: obstacle.queue_id,
+                offset: obstacle.offset,
+                client: Some(&obstacle.client).filter(|client| !client.is_empty()),
+                reason: reason.to_string(),
+                remedy: remedy.to_string(),
+            });
+        all.collect()
     }
 
     /// One entry for each kind and topic.

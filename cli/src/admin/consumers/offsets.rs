@@ -5,18 +5,18 @@ use clap::Args;
 use proto::{
     BrokerName, ConsumerGroup, Topic,
     admin::{
-        ResetOffsets,
+        QueueReset, ResetOffsets,
         message_count::Kind::{Replayed, Retries, Skipped},
         operation::Kind,
         reset_offsets::To,
     },
 };
 use raftmq_admin::Summary;
-use serde_json::json;
+use serde::Serialize;
 
 use super::{
     consumer_group,
-    retries::{Left, RetryCounts, count_left, retries_of},
+    retries::{Left, RetryCounts, RetryTotals, count_left, retries_of},
 };
 use crate::{
     admin::{
@@ -144,7 +144,7 @@ impl Options {
         if self.flags.dry_run {
             let plan = operation::dry_run(session, operation).await?;
             let retries = self.plan_retries(session, &reset).await?;
-            return Ok(retries.add_to(report(&reset, &plan, None)));
+            return Ok(report(&reset, &plan, &retries, None));
         }
 
         // A reset that will be refused must not cost the retries, so a skip needs the plan too.
@@ -184,7 +184,7 @@ impl Options {
         let warning = order_warning(session, &reset, &outcome).await;
         let retries =
             RetryCounts { skipped, left: count_left(session, &reset).await, is_plan: false };
-        Ok(retries.add_to(report(&reset, &outcome, warning)))
+        Ok(report(&reset, &outcome, &retries, warning))
     }
 
     /// Without `--skipRetries`, a failed count is only reported.
@@ -226,7 +226,49 @@ fn in_words(reset: &ResetOffsets, summary: &Summary) -> String {
     format!("skips {skipped} unread messages and replays {replayed}")
 }
 
-fn report(reset: &ResetOffsets, summary: &Summary, warning: Option<String>) -> Report {
+#[derive(Serialize)]
+struct ResetOutcome<'a> {
+    group: &'a str,
+    topic: &'a str,
+    queues: Vec<QueueOutcome>,
+    warning: Option<&'a str>,
+    dry_run: bool,
+    time_ms: Option<u64>,
+    skipped: u64,
+    replayed: u64,
+    retries: RetryTotals,
+}
+
+#[derive(Serialize)]
+struct QueueOutcome {
+    #[serde(flatten)]
+    moved: MovedOffset,
+    ended: u32,
+    skipped: u64,
+    replayed: u64,
+}
+
+#[derive(Serialize)]
+pub(super) struct MovedOffset {
+    broker: String,
+    queue: u32,
+    from: u64,
+    to: u64,
+}
+
+impl MovedOffset {
+    pub(super) fn of(reset: &QueueReset) -> Self {
+        let broker = reset.broker_name.clone();
+        Self { broker, queue: reset.queue_id, from: reset.from_offset, to: reset.to_offset }
+    }
+}
+
+fn report(
+    reset: &ResetOffsets,
+    summary: &Summary,
+    retries: &RetryCounts,
+    warning: Option<String>,
+) -> Report {
     let mut rows =
         Rows::new(["broker", "queue", "from", "to", "deliveries ended", "skipped", "replayed"]);
     let mut queues = Vec::new();
@@ -240,20 +282,21 @@ fn report(reset: &ResetOffsets, summary: &Summary, warning: Option<String>) -> R
             queue.skipped.to_string(),
             queue.replayed.to_string(),
         ]);
-        queues.push(json!({
-            "broker": queue.broker_name, "queue": queue.queue_id,
-            "from": queue.from_offset, "to": queue.to_offset,
-            "ended": queue.ended, "skipped": queue.skipped, "replayed": queue.replayed,
-        }));
+        let QueueReset { ended, skipped, replayed, .. } = *queue;
+        queues.push(QueueOutcome { moved: MovedOffset::of(queue), ended, skipped, replayed });
     }
 
-    let time_ms = if let Some(To::TimeMs(ms)) = reset.to { Some(ms) } else { None };
-    let json = json!({
-        "group": reset.group, "topic": reset.topic, "queues": queues, "warning": warning,
-        "dry_run": summary.is_plan(), "time_ms": time_ms,
-        "skipped": summary.count(Skipped, &reset.group),
-        "replayed": summary.count(Replayed, &reset.group),
-    });
+    let json = ResetOutcome {
+        group: &reset.group,
+        topic: &reset.topic,
+        queues,
+        warning: warning.as_deref(),
+        dry_run: summary.is_plan(),
+        time_ms: if let Some(To::TimeMs(ms)) = reset.to { Some(ms) } else { None },
+        skipped: summary.count(Skipped, &reset.group),
+        replayed: summary.count(Replayed, &reset.group),
+        retries: retries.totals(),
+    };
 
     let mut line = format!("the reset to {} {}", target(reset), in_words(reset, summary));
     if summary.is_plan() {
@@ -261,6 +304,6 @@ fn report(reset: &ResetOffsets, summary: &Summary, warning: Option<String>) -> R
     } else if summary.error().is_some() {
         line = format!("{line}; repeat it with -b for each broker group that is not done");
     }
-    let report = warning.into_iter().fold(Report::new(json).rows(rows).line(line), Report::line);
-    operation::report(summary, report)
+    let report = Report::new(json).rows(rows).line(line);
+    retries.add_to(operation::report(summary, warning.into_iter().fold(report, Report::line)))
 }

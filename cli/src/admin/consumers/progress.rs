@@ -6,11 +6,11 @@ use anyhow::{Result, bail};
 use clap::Args;
 use proto::admin::{GroupProgressResponse, GroupStats, ListStatsRequest, QueueProgress};
 use proto::{ConsumerGroup, Topic, v2::MessageType};
-use serde_json::json;
+use serde::Serialize;
 
 use super::connections::{connections, is_producer};
 use super::consumer_group::{find, groups, lag, queues, reachable_queues};
-use super::obstacles::Obstacles;
+use super::obstacles::{Obstacle, Obstacles};
 use super::rollouts::{self, Rollout};
 use crate::admin::session::Session;
 use crate::admin::topics::lookup;
@@ -28,6 +28,63 @@ pub(crate) struct Progress {
     topic: Option<Topic>,
 }
 
+#[derive(Serialize)]
+struct GroupProgress<'a> {
+    group: &'a str,
+    lag: u64,
+    queues: Vec<Queue<'a>>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    lag_by_priority: &'a BTreeMap<String, BTreeMap<u32, u64>>,
+    /// These keys are absent unless every broker group has reported its part.
+    #[serde(flatten)]
+    findings: Option<Findings<'a>>,
+}
+
+#[derive(Serialize)]
+struct Queue<'a> {
+    topic: &'a str,
+    broker: &'a str,
+    queue: u32,
+    max_offset: u64,
+    next_offset: u64,
+    committed_offset: u64,
+    ready: u64,
+    in_flight: u64,
+    lag: u64,
+    at_limit: bool,
+    last_consumed_ms: u64,
+}
+
+#[derive(Serialize)]
+struct Findings<'a> {
+    expired_unread: &'a [Expired<'a>],
+    unordered_fifo_topics: BTreeSet<&'a str>,
+    rollouts: &'a [Rollout<'a>],
+    obstacles: Vec<Obstacle<'a>>,
+}
+
+#[derive(Serialize)]
+struct Expired<'a> {
+    topic: &'a str,
+    messages: u64,
+}
+
+#[derive(Serialize)]
+struct AllGroups {
+    groups: Vec<GroupSummary>,
+}
+
+#[derive(Serialize)]
+struct GroupSummary {
+    group: String,
+    fifo: bool,
+    max_attempts: u32,
+    topics: BTreeSet<String>,
+    in_flight: u64,
+    lag: u64,
+    expired_unread: Option<u64>,
+}
+
 impl Progress {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         match &self.group {
@@ -39,8 +96,8 @@ impl Progress {
     async fn of_one(&self, session: &Session, group: &ConsumerGroup) -> Result<Report> {
         let all = reachable_queues(session, group.as_str(), None).await?;
         let (parts, stats_failure) = list_stats(session, group.to_string()).await;
-        let parts = &parts[..];
-        let obstacles = Obstacles::of(group, parts, self.topic.as_ref().map(Topic::as_str));
+        let only = self.topic.as_ref();
+        let obstacles = Obstacles::of(group, &parts, only.map(Topic::as_str));
 
         // A group whose settings were deleted may still have offsets, and one that is refused has neither.
         if all.queues.is_empty() && obstacles.is_empty() && find(session, group).await?.is_none() {
@@ -51,10 +108,11 @@ impl Progress {
                 bail!(Failure::Rejected(format!("consumer group {group} does not exist")));
             }
         }
-        let GroupProgressResponse { error, queues } = match &self.topic {
-            Some(topic) => reachable_queues(session, group.as_str(), Some(topic)).await?,
+        let GroupProgressResponse { error, queues } = match only {
+            Some(_) => reachable_queues(session, group.as_str(), only).await?,
             None => all,
         };
+
         let mut rows = Rows::new([
             "topic",
             "broker",
@@ -67,7 +125,7 @@ impl Progress {
             "lag",
             heading("last time (UTC)"),
         ]);
-        let mut json = Vec::new();
+        let mut listed = Vec::new();
         for queue in &queues {
             rows.push([
                 queue.topic.clone(),
@@ -81,38 +139,37 @@ impl Progress {
                 lag(queue).to_string(),
                 format_time(queue.last_consumed_ms),
             ]);
-            json.push(json!({
-                "topic": queue.topic,
-                "broker": queue.broker_name,
-                "queue": queue.queue_id,
-                "max_offset": queue.max_offset,
-                "next_offset": queue.next_offset,
-                "committed_offset": queue.committed_offset,
-                "ready": queue.ready,
-                "in_flight": queue.lasting,
-                "lag": lag(queue),
-                "at_limit": queue.at_limit,
-                "last_consumed_ms": queue.last_consumed_ms,
-            }));
+            listed.push(Queue {
+                topic: &queue.topic,
+                broker: &queue.broker_name,
+                queue: queue.queue_id,
+                max_offset: queue.max_offset,
+                next_offset: queue.next_offset,
+                committed_offset: queue.committed_offset,
+                ready: queue.ready,
+                in_flight: queue.lasting,
+                lag: lag(queue),
+                at_limit: queue.at_limit,
+                last_consumed_ms: queue.last_consumed_ms,
+            });
         }
-        let total: u64 = queues.iter().map(lag).sum();
-        let mut json = json!({ "group": group.as_str(), "lag": total, "queues": json });
+
+        let total = queues.iter().map(lag).sum();
         let by_priority = lag_by_priority(session, &queues).await;
-        if !by_priority.is_empty() {
-            json["lag_by_priority"] = json!(by_priority);
-        }
-        let rollouts = rollouts::list(parts, self.topic.as_ref());
-        let expired = expired_unread(parts, self.topic.as_ref());
-        if stats_failure.is_none() {
-            json["expired_unread"] = expired
-                .iter()
-                .map(|(topic, messages)| json!({ "topic": topic, "messages": messages }))
-                .collect();
-            json["unordered_fifo_topics"] =
-                json!(unordered_fifo_topics(parts, self.topic.as_ref()));
-            json["rollouts"] = rollouts.iter().map(Rollout::json).collect();
-            json["obstacles"] = obstacles.json();
-        }
+        let rollouts = rollouts::list(&parts, only);
+        let expired = expired_unread(&parts, only);
+        let json = GroupProgress {
+            group: group.as_str(),
+            lag: total,
+            queues: listed,
+            lag_by_priority: &by_priority,
+            findings: stats_failure.is_none().then(|| Findings {
+                expired_unread: &expired,
+                unordered_fifo_topics: unordered_fifo_topics(&parts, only),
+                rollouts: &rollouts,
+                obstacles: obstacles.json(),
+            }),
+        };
 
         let at_least = if error.is_some() { "at least " } else { "" };
         let report = Report::new(json).rows(rows).line(format!("total lag: {at_least}{total}"));
@@ -123,7 +180,7 @@ impl Progress {
                 .line(format!("lag by priority in {topic}: {}", Vec::from_iter(lags).join(", ")));
         }
 
-        let mut lines = Vec::from_iter(expired.iter().map(|(topic, messages)| {
+        let mut lines = Vec::from_iter(expired.iter().map(|Expired { topic, messages }| {
             format!("lost through expire_unread: {messages} unread messages of {topic}")
         }));
         lines.extend(rollouts.iter().flat_map(Rollout::lines));
@@ -147,37 +204,33 @@ impl Progress {
             "expired unread",
         ]);
         let expired = self.expired_by_group(session).await;
-        let mut json = Vec::new();
+        let mut summaries = Vec::new();
         let sorted: BTreeMap<_, _> =
             groups(session).await?.into_iter().map(|group| (group.group.clone(), group)).collect();
         for (name, group) in sorted {
             let queues = queues(session, &name, self.topic.as_ref()).await?;
-            let mut topics: Vec<_> = queues.iter().map(|queue| queue.topic.as_str()).collect();
-            topics.sort_unstable();
-            topics.dedup();
-            let in_flight: u64 = queues.iter().map(|queue| queue.lasting).sum();
-            let lag: u64 = queues.iter().map(lag).sum();
             let lost = expired.as_ref().map(|expired| expired.get(&name).copied().unwrap_or(0));
-            json.push(json!({
-                "group": name,
-                "fifo": group.fifo,
-                "max_attempts": group.max_attempts,
-                "topics": topics,
-                "in_flight": in_flight,
-                "lag": lag,
-                "expired_unread": lost,
-            }));
+            let summary = GroupSummary {
+                fifo: group.fifo,
+                max_attempts: group.max_attempts,
+                topics: queues.iter().map(|queue| queue.topic.clone()).collect(),
+                in_flight: queues.iter().map(|queue| queue.lasting).sum(),
+                lag: queues.iter().map(lag).sum(),
+                expired_unread: lost,
+                group: group.group,
+            };
             rows.push([
                 name,
-                group.fifo.to_string(),
-                group.max_attempts.to_string(),
-                topics.join(", "),
-                in_flight.to_string(),
-                lag.to_string(),
+                summary.fifo.to_string(),
+                summary.max_attempts.to_string(),
+                Vec::from_iter(summary.topics.clone()).join(", "),
+                summary.in_flight.to_string(),
+                summary.lag.to_string(),
                 lost.map_or_else(|| "unknown".to_owned(), |lost| lost.to_string()),
             ]);
+            summaries.push(summary);
         }
-        Ok(Report::new(json!({ "groups": json })).rows(rows))
+        Ok(Report::new(AllGroups { groups: summaries }).rows(rows))
     }
 
     /// The unread messages that each consumer group has lost; `None` if that is unknown.
@@ -187,21 +240,22 @@ impl Progress {
         let mut totals = BTreeMap::new();
         for part in parts {
             let lost = expired_unread(std::slice::from_ref(&part), self.topic.as_ref());
-            *totals.entry(part.group.clone()).or_default() += lost.values().sum::<u64>();
+            *totals.entry(part.group.clone()).or_default() +=
+                lost.iter().map(|topic| topic.messages).sum::<u64>();
         }
         Some(totals)
     }
 }
 
 /// The unread messages that were lost on all broker groups, by topic.
-fn expired_unread<'a>(parts: &'a [GroupStats], only: Option<&Topic>) -> BTreeMap<&'a str, u64> {
+fn expired_unread<'a>(parts: &'a [GroupStats], only: Option<&Topic>) -> Vec<Expired<'a>> {
     let mut by_topic = BTreeMap::new();
     for (topic, messages) in parts.iter().flat_map(|part| &part.expired_unread) {
         if only.is_none_or(|only| only.as_str() == topic) {
             *by_topic.entry(topic.as_str()).or_default() += messages;
         }
     }
-    by_topic
+    by_topic.into_iter().map(|(topic, messages)| Expired { topic, messages }).collect()
 }
 
 /// For each PRIORITY topic among `queues`, the lag by priority over all broker groups.
@@ -231,8 +285,7 @@ pub(in crate::admin) async fn has_obstacles(session: &Session, group: &ConsumerG
     !Obstacles::of(group, &parts, None).is_empty()
 }
 
-/// The consumer group on each broker group.
-/// The part of the broker groups that respond. An empty name stands for all consumer groups.
+/// The consumer group on each broker group that responds. An empty name stands for all groups.
 async fn list_stats(session: &Session, group: String) -> (Vec<GroupStats>, Option<Failure>) {
     let request = ListStatsRequest { group, with_groups: true, ..Default::default() };
 

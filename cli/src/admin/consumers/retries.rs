@@ -2,7 +2,7 @@
 
 use proto::admin::{ResetOffsets, SkipRetries, message_count::Kind::Retries, operation::Kind};
 use raftmq_admin::Summary;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     admin::{operation::UNASKED_TIME_LIMIT, session::Session},
@@ -38,6 +38,13 @@ pub(super) struct RetryCounts {
     pub(super) is_plan: bool,
 }
 
+#[derive(Serialize)]
+pub(super) struct RetryTotals {
+    skipped: u64,
+    pending: Option<u64>,
+    complete: bool,
+}
+
 impl RetryCounts {
     /// The end of the question before a reset.
     pub(super) fn in_question(&self) -> String {
@@ -50,19 +57,21 @@ impl RetryCounts {
         }
     }
 
-    pub(super) fn add_to(&self, mut report: Report) -> Report {
+    pub(super) fn totals(&self) -> RetryTotals {
         let left = self.left.as_ref().ok();
-        let json = json!({
-            "skipped": self.skipped.unwrap_or(0),
-            "pending": left.map(|left| left.count),
-            "complete": left.is_some_and(|left| !left.is_partial),
-        });
+        RetryTotals {
+            skipped: self.skipped.unwrap_or(0),
+            pending: left.map(|left| left.count),
+            complete: left.is_some_and(|left| !left.is_partial),
+        }
+    }
 
+    pub(super) fn add_to(&self, mut report: Report) -> Report {
         if let Some(count) = self.skipped {
             let verb = if self.is_plan { "would be" } else { "were" };
             report = report.line(format!("{count} retries of classic consumers {verb} skipped"));
         }
-        report.field("retries", json).note(self.note())
+        report.note(self.note())
     }
 
     fn note(&self) -> Option<String> {

@@ -3,10 +3,11 @@
 
 use anyhow::Result;
 use clap::Args;
-use proto::admin::{GroupStats, GroupTopic, RolloutFilter, RolloutStatus, operation::Kind};
+use proto::admin::{GroupStats, GroupTopic, RolloutFilter, operation::Kind};
 use proto::{ConsumerGroup, Topic};
-use serde_json::{Value, json};
+use serde::Serialize;
 
+use super::handovers::Released;
 use crate::admin::operation::{self, OperationFlags};
 use crate::admin::session::Session;
 use crate::output::Report;
@@ -38,51 +39,55 @@ impl Release {
         } else {
             format!("{group} no longer waits in {topic} on {}", brokers.join(", "))
         };
-        Ok(operation::report(&summary, Report::new(json!({ "released": brokers })).line(line)))
+        Ok(operation::report(&summary, Report::new(Released { released: &brokers }).line(line)))
     }
 }
 
 /// A rollout on one broker group.
-pub(super) struct Rollout {
-    broker: String,
-    status: RolloutStatus,
+#[derive(Serialize)]
+pub(super) struct Rollout<'a> {
+    topic: &'a str,
+    broker: &'a str,
+    waiting: u64,
+    ordered: bool,
+    blocked_ms: Option<u64>,
+    filters: Vec<Filter<'a>>,
 }
 
-pub(super) fn list(parts: &[GroupStats], topic: Option<&Topic>) -> Vec<Rollout> {
+#[derive(Serialize)]
+struct Filter<'a> {
+    expression: &'a str,
+    retired_in_ms: Option<u64>,
+    blocking: bool,
+    released: bool,
+}
+
+pub(super) fn list<'a>(parts: &'a [GroupStats], topic: Option<&Topic>) -> Vec<Rollout<'a>> {
+    let filter = |filter: &'a RolloutFilter| Filter {
+        expression: &filter.expression,
+        retired_in_ms: filter.retired_in_ms,
+        blocking: filter.blocking,
+        released: filter.released,
+    };
+
     let mut rollouts = Vec::new();
     for part in parts {
-        for status in &part.rollouts {
-            if topic.is_none_or(|topic| topic.as_str() == status.topic) {
-                rollouts.push(Rollout { broker: part.broker_name.clone(), status: status.clone() });
-            }
-        }
+        rollouts.extend(part.rollouts.iter().map(|status| Rollout {
+            topic: &status.topic,
+            broker: &part.broker_name,
+            waiting: status.waiting,
+            ordered: status.ordered,
+            blocked_ms: status.blocked_ms,
+            filters: status.filters.iter().map(filter).collect(),
+        }));
     }
+    rollouts.retain(|rollout| topic.is_none_or(|topic| topic.as_str() == rollout.topic));
     rollouts
 }
 
-impl Rollout {
-    pub(super) fn json(&self) -> Value {
-        let filter = |filter: &RolloutFilter| {
-            json!({
-                "expression": filter.expression,
-                "retired_in_ms": filter.retired_in_ms,
-                "blocking": filter.blocking,
-                "released": filter.released,
-            })
-        };
-        json!({
-            "topic": self.status.topic,
-            "broker": self.broker,
-            "waiting": self.status.waiting,
-            "ordered": self.status.ordered,
-            "blocked_ms": self.status.blocked_ms,
-            "filters": self.status.filters.iter().map(filter).collect::<Value>(),
-        })
-    }
-
+impl Rollout<'_> {
     pub(super) fn lines(&self) -> Vec<String> {
-        let Self { broker, status } = self;
-        let RolloutStatus { topic, waiting, ordered, filters, .. } = status;
+        let Self { topic, broker, waiting, ordered, filters, .. } = self;
         let bound = if *ordered && *waiting > 0 { "up to " } else { "" };
         let mut lines = vec![format!(
             "rollout in {topic} on {broker}: {bound}{waiting} message(s) wait until all members have \
@@ -93,7 +98,7 @@ impl Rollout {
     }
 }
 
-fn describe(filter: &RolloutFilter) -> String {
+fn describe(filter: &Filter<'_>) -> String {
     let note = match filter.retired_in_ms {
         Some(ms) => format!(" has no member, and is retired in {} s", ms.div_ceil(1000)),
         None if filter.released => " is released, so other members skip its messages".to_owned(),
