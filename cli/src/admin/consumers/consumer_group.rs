@@ -14,7 +14,6 @@ use proto::{
     spec::{Order, attribute_changes},
 };
 use serde::Serialize;
-use serde_json::Value;
 
 use super::{
     backoff::{self, ExponentialDelays},
@@ -257,7 +256,7 @@ impl Settings {
             bail!(Failure::Rejected(format!("consumer group {} does not exist", self.group)));
         };
 
-        let mut settings = GroupSettings::of(&config);
+        let mut settings = settings_json(&config);
         settings.attributes = lite::shown(session, LimitedKind::Group, self.group.as_str()).await;
         let mut options = group_options::list(session, self.group.as_str()).await?;
         settings.options = options.pop().map(ChangedOptions::of);
@@ -293,20 +292,18 @@ enum RetryPolicy {
     Steps(Vec<u64>),
 }
 
-impl GroupSettings {
-    fn of(config: &GroupConfig) -> Self {
-        Self {
-            group: config.group.clone(),
-            consume_enable: !config.disabled,
-            consume_message_orderly: config.fifo,
-            retry_max_times: config.max_attempts.saturating_sub(1),
-            retry_policy: match config.exponential_backoff {
-                Some(policy) => RetryPolicy::Exponential(ExponentialDelays::of(policy)),
-                None => RetryPolicy::Steps(config.backoff_ms.clone()),
-            },
-            attributes: BTreeMap::new(),
-            options: None,
-        }
+pub(crate) fn settings_json(config: &GroupConfig) -> GroupSettings {
+    GroupSettings {
+        group: config.group.clone(),
+        consume_enable: !config.disabled,
+        consume_message_orderly: config.fifo,
+        retry_max_times: config.max_attempts.saturating_sub(1),
+        retry_policy: match config.exponential_backoff {
+            Some(policy) => RetryPolicy::Exponential(ExponentialDelays::of(policy)),
+            None => RetryPolicy::Steps(config.backoff_ms.clone()),
+        },
+        attributes: BTreeMap::new(),
+        options: None,
     }
 }
 
@@ -319,13 +316,9 @@ pub(crate) async fn all_settings(session: &Session) -> Result<Vec<GroupSettings>
 
     let settings = |config: &GroupConfig| GroupSettings {
         options: options.get(&config.group).map(|&options| ChangedOptions::of(options.clone())),
-        ..GroupSettings::of(config)
+        ..settings_json(config)
     };
     Ok(all.iter().map(settings).collect())
-}
-
-pub(crate) fn settings_json(config: &GroupConfig) -> Value {
-    serde_json::to_value(GroupSettings::of(config)).expect("the keys of the settings are strings")
 }
 
 /// Messages that the group has yet to finish, those in flight included.

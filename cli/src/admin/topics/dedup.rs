@@ -8,7 +8,6 @@ use proto::{
     units::parse_duration,
 };
 use serde::Serialize;
-use serde_json::Value;
 
 use super::retention::in_words;
 
@@ -100,15 +99,9 @@ pub(crate) struct DedupSettings<'a> {
     spread: bool,
 }
 
-impl<'a> DedupSettings<'a> {
-    pub(crate) fn of(settings: &'a Deduplication) -> Self {
-        let Deduplication { window_ms, max_keys, spread, .. } = *settings;
-        let can_conflict = settings.rule() != Some(DedupRule::Id);
-        let refuse_conflicts = can_conflict.then(|| settings.refuses_conflicts());
-        Self { key: &settings.key, window_ms, max_keys, refuse_conflicts, spread }
-    }
-}
-
-pub(crate) fn as_json(settings: &Deduplication) -> Value {
-    serde_json::to_value(DedupSettings::of(settings)).expect("the keys of the settings are strings")
+pub(crate) fn as_json(settings: &Deduplication) -> DedupSettings<'_> {
+    let Deduplication { window_ms, max_keys, spread, .. } = *settings;
+    let can_conflict = settings.rule() != Some(DedupRule::Id);
+    let refuse_conflicts = can_conflict.then(|| settings.refuses_conflicts());
+    DedupSettings { key: &settings.key, window_ms, max_keys, refuse_conflicts, spread }
 }

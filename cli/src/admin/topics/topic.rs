@@ -597,7 +597,7 @@ impl<'a> HostSettings<'a> {
         Self {
             brokers: hosts.iter().map(Counts::of).collect(),
             expire_unread: hosts.iter().any(unread::expires),
-            dedup: dedup.map(DedupSettings::of),
+            dedup: dedup.map(dedup::as_json),
         }
     }
 }
