@@ -117,11 +117,6 @@ impl Report {
         Self { note, ..self }
     }
 
-    /// The JSON form.
-    pub(crate) fn json(&self) -> &Value {
-        &self.json
-    }
-
     pub(crate) fn failure(&self) -> Option<&str> {
         self.failed.as_deref()
     }

@@ -19,6 +19,12 @@ impl Finding {
     }
 }
 
+/// The conflicts in a response of `ListConnections` that concern one consumer group.
+pub fn conflicts<'a>(all: &'a [String], group: &str) -> impl Iterator<Item = &'a String> + use<'a> {
+    let start = format!("consumer group {group} ");
+    all.iter().filter(move |line| line.starts_with(&start))
+}
+
 /// By kind, topic and broker group. `parts` are those of one consumer group.
 pub fn findings(parts: &[GroupStats]) -> Vec<Finding> {
     let mut found = Vec::new();

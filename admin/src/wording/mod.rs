@@ -6,7 +6,7 @@ mod results;
 use std::fmt::{self, Display};
 
 pub use self::{
-    findings::{Finding, findings},
+    findings::{Finding, conflicts, findings},
     results::{cause, count, is_loss, outcome, pending},
 };
 

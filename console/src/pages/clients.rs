@@ -25,12 +25,6 @@ pub(super) fn is_member(client: &Connection, group: &str) -> bool {
     client.group == group && client.client_type != i32::from(ClientType::Producer)
 }
 
-/// The lines of `ListConnections` that are about this group.
-pub(super) fn conflicts<'a>(all: &'a [String], group: &str) -> impl Iterator<Item = &'a String> {
-    let start = format!("consumer group {group} ");
-    all.iter().filter(move |line| line.starts_with(&start))
-}
-
 /// It sets its own limit of attempts.
 pub(super) fn is_classic_push(client: &Connection) -> bool {
     client.version.starts_with(CLASSIC) && client.client_type == i32::from(ClientType::PushConsumer)

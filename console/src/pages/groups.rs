@@ -16,6 +16,7 @@ use proto::{
     clock::wall_now,
     users::Permission,
 };
+use raftmq_admin::wording;
 
 use super::{
     HALF_WIDTH, clients,
@@ -73,7 +74,7 @@ pub(crate) async fn list(ctx: RequestContext) -> Response {
         let totals = totals.get(name).map_or(context! {}, GroupTotals::to_value);
         context! {
             consumers => members.get(name).copied().unwrap_or(0),
-            conflict => clients::conflicts(&connected.conflicts, name).next().is_some(),
+            conflict => wording::conflicts(&connected.conflicts, name).next().is_some(),
             ..context! { ..settings(config), ..totals }
         }
     });
@@ -143,7 +144,7 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         ignores_order => spec.ignore_order(),
         expired_unread => holds::expired_unread(&measured.groups),
         holds,
-        conflicts => clients::conflicts(&connected.conflicts, &name).collect::<Value>(),
+        conflicts => wording::conflicts(&connected.conflicts, &name).collect::<Value>(),
         traffic => chart(HALF_WIDTH, &measured.history, &[PRODUCED, DELIVERED]),
         backlog => chart(HALF_WIDTH, &lags, &[LAG]),
         in_flight => ctx.table("in_flight", in_flight.messages, delivery_row),

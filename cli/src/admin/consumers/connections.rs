@@ -9,6 +9,7 @@ use proto::{
     admin::{Connection, ListConnectionsRequest, ListConnectionsResponse},
     v2::ClientType,
 };
+use raftmq_admin::wording;
 use serde::Serialize;
 
 use crate::{
@@ -29,6 +30,11 @@ impl Consumers {
         response.connections.retain(|c| {
             !is_producer(c) && self.group.as_ref().is_none_or(|group| c.group == group.as_str())
         });
+        if let Some(group) = &self.group {
+            response.conflicts =
+                wording::conflicts(&response.conflicts, group.as_str()).cloned().collect();
+        }
+
         Ok(report(&response.connections, &response.conflicts))
     }
 }

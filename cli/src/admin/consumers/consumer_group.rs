@@ -256,7 +256,7 @@ impl Settings {
             bail!(Failure::Rejected(format!("consumer group {} does not exist", self.group)));
         };
 
-        let mut settings = settings_json(&config);
+        let mut settings = GroupSettings::of(&config);
         settings.attributes = lite::shown(session, LimitedKind::Group, self.group.as_str()).await;
         let mut options = group_options::list(session, self.group.as_str()).await?;
         settings.options = options.pop().map(ChangedOptions::of);
@@ -274,7 +274,7 @@ impl Settings {
 
 #[derive(Serialize)]
 pub(crate) struct GroupSettings {
-    group: String,
+    pub(crate) group: String,
     consume_enable: bool,
     consume_message_orderly: bool,
     retry_max_times: u32,
@@ -292,18 +292,20 @@ enum RetryPolicy {
     Steps(Vec<u64>),
 }
 
-pub(crate) fn settings_json(config: &GroupConfig) -> GroupSettings {
-    GroupSettings {
-        group: config.group.clone(),
-        consume_enable: !config.disabled,
-        consume_message_orderly: config.fifo,
-        retry_max_times: config.max_attempts.saturating_sub(1),
-        retry_policy: match config.exponential_backoff {
-            Some(policy) => RetryPolicy::Exponential(ExponentialDelays::of(policy)),
-            None => RetryPolicy::Steps(config.backoff_ms.clone()),
-        },
-        attributes: BTreeMap::new(),
-        options: None,
+impl GroupSettings {
+    pub(crate) fn of(config: &GroupConfig) -> Self {
+        Self {
+            group: config.group.clone(),
+            consume_enable: !config.disabled,
+            consume_message_orderly: config.fifo,
+            retry_max_times: config.max_attempts.saturating_sub(1),
+            retry_policy: match config.exponential_backoff {
+                Some(policy) => RetryPolicy::Exponential(ExponentialDelays::of(policy)),
+                None => RetryPolicy::Steps(config.backoff_ms.clone()),
+            },
+            attributes: BTreeMap::new(),
+            options: None,
+        }
     }
 }
 
@@ -316,7 +318,7 @@ pub(crate) async fn all_settings(session: &Session) -> Result<Vec<GroupSettings>
 
     let settings = |config: &GroupConfig| GroupSettings {
         options: options.get(&config.group).map(|&options| ChangedOptions::of(options.clone())),
-        ..settings_json(config)
+        ..GroupSettings::of(config)
     };
     Ok(all.iter().map(settings).collect())
 }

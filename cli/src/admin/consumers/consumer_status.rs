@@ -6,8 +6,9 @@ use anyhow::{Result, bail};
 use clap::Args;
 use proto::{
     ClientId, ConsumerGroup,
-    admin::{Connection, InFlight, ListInFlightRequest, ListInFlightResponse},
+    admin::{Connection, InFlight, ListInFlightRequest, ListInFlightResponse, error::Fate},
 };
+use raftmq_admin::wording;
 use serde::Serialize;
 
 use super::{
@@ -72,7 +73,7 @@ impl Status {
         let response = connections::connections(session).await?;
         let queues = consumer_group::queues(session, &group, None).await?;
         let request = ListInFlightRequest { group: group.clone(), ..Default::default() };
-        let ListInFlightResponse { messages: deliveries, truncated, .. } =
+        let ListInFlightResponse { messages: deliveries, truncated, error } =
             session.partial(request).await?;
 
         let mut consumers = consumers(&group, &response.connections, &deliveries);
@@ -98,8 +99,7 @@ impl Status {
             },
         };
         let ready = backlog.ready;
-        let mut conflicts = response.conflicts;
-        conflicts.retain(|conflict| conflict.starts_with(&group));
+        let conflicts = Vec::from_iter(wording::conflicts(&response.conflicts, &group).cloned());
 
         let json = GroupStatus {
             group: &group,
@@ -113,8 +113,10 @@ impl Status {
             not_examined: backlog.unknown,
             blocked_by: &backlog.blockers,
         };
+        // Only a group that no broker knows yet is rejected, and it has no messages in flight.
         let mut report = Report::new(json)
             .rows(table(&consumers))
+            .beside(error.filter(|error| error.fate() != Fate::Rejected))
             .line(format!("total lag: {lag}, of which {ready} could be delivered now"));
         if config.disabled {
             report = report.line("the consumer group is disabled; see updateSubGroup -s true");
@@ -208,7 +210,6 @@ fn waiting_lines(backlog: &Backlog) -> Vec<String> {
 
 fn by_client(deliveries: &[InFlight]) -> BTreeMap<&str, InFlightStats> {
     let mut all = BTreeMap::<_, InFlightStats>::new();
-    // A group that no broker knows yet has no messages in flight.
     for one in deliveries.iter().filter(|one| !one.waits) {
         let held = all.entry(one.client_id.as_str()).or_default();
         held.oldest_since_ms = Some(held.oldest_since_ms.unwrap_or(u64::MAX).min(one.since_ms));

@@ -4,12 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use clap::Args;
-use proto::admin::{GroupProgressResponse, GroupStats, ListStatsRequest, QueueProgress};
+use futures::{StreamExt, TryStreamExt, stream};
+use proto::admin::error::Fate;
+use proto::admin::{
+    GroupProgressRequest, GroupProgressResponse, GroupStats, ListGroupsRequest, ListGroupsResponse,
+    ListStatsRequest, QueueProgress,
+};
 use proto::{ConsumerGroup, Topic, v2::MessageType};
 use serde::Serialize;
 
 use super::connections::{connections, is_producer};
-use super::consumer_group::{find, groups, lag, queues, reachable_queues};
+use super::consumer_group::{find, lag, reachable_queues};
 use super::obstacles::{Obstacle, Obstacles};
 use super::rollouts::{self, Rollout};
 use crate::admin::session::Session;
@@ -17,6 +22,9 @@ use crate::admin::topics::lookup;
 use crate::admin::ui::time::{format_time, heading};
 use crate::failure::Failure;
 use crate::output::{Report, Rows};
+
+/// Consumer groups whose progress is read at a time.
+const CONCURRENCY: usize = 16;
 
 #[derive(Debug, Args)]
 pub(crate) struct Progress {
@@ -203,12 +211,26 @@ impl Progress {
             "lag",
             "expired unread",
         ]);
-        let expired = self.expired_by_group(session).await;
+        let (listed, expired) =
+            tokio::join!(session.partial(ListGroupsRequest {}), self.expired_by_group(session));
+        let ListGroupsResponse { mut error, mut groups } = listed?;
+        Failure::of(error.clone().filter(|_| groups.is_empty()))?;
+        groups.sort_by(|a, b| a.group.cmp(&b.group));
+
+        let topic = self.topic.as_ref().map(Topic::to_string).unwrap_or_default();
+        let requests = Vec::from_iter(groups.iter().map(|group| {
+            session
+                .partial(GroupProgressRequest { group: group.group.clone(), topic: topic.clone() })
+        }));
+        let responses: Vec<_> = stream::iter(requests).buffered(CONCURRENCY).try_collect().await?;
+
         let mut summaries = Vec::new();
-        let sorted: BTreeMap<_, _> =
-            groups(session).await?.into_iter().map(|group| (group.group.clone(), group)).collect();
-        for (name, group) in sorted {
-            let queues = queues(session, &name, self.topic.as_ref()).await?;
+        for (group, response) in groups.into_iter().zip(responses) {
+            Failure::of(response.error.clone().filter(|error| error.fate() == Fate::Rejected))?;
+            error = error.or(response.error);
+
+            let name = group.group.clone();
+            let queues = response.queues;
             let lost = expired.as_ref().map(|expired| expired.get(&name).copied().unwrap_or(0));
             let summary = GroupSummary {
                 fifo: group.fifo,
@@ -230,7 +252,7 @@ impl Progress {
             ]);
             summaries.push(summary);
         }
-        Ok(Report::new(AllGroups { groups: summaries }).rows(rows))
+        Ok(Report::new(AllGroups { groups: summaries }).rows(rows).beside(error))
     }
 
     /// The unread messages that each consumer group has lost; `None` if that is unknown.

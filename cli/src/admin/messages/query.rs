@@ -416,7 +416,7 @@ impl<'a> Details<'a> {
                 let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
                 if name == "log_offset" && tracked.message.log_offset == 0 {
                     rows.push([name.to_owned(), "none: in tiered storage".to_owned()]);
-                } else if !matches!(text.as_str(), "null" | "[]" | "{}") {
+                } else if value.is_string() || !matches!(text.as_str(), "null" | "[]" | "{}") {
                     rows.push([name.to_owned(), text]);
                 }
             }

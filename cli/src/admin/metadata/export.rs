@@ -7,7 +7,6 @@ use clap::Args;
 use proto::admin::{LimitedKind, ListAttributesRequest};
 use proto::lite::AttributeMap;
 use serde::Serialize;
-use serde_json::Value;
 
 use crate::{
     admin::{
@@ -16,11 +15,15 @@ use crate::{
             outputs::NodeErrors,
             quotas::{self, QuotaEntry},
         },
-        consumers::consumer_group,
+        consumers::consumer_group::{self, GroupSettings},
         session::Session,
-        topics::{dedup, queue_counts, topic, unread},
+        topics::{
+            dedup::DedupSettings,
+            queue_counts,
+            topic::{self, Overview},
+            unread,
+        },
     },
-    failure::Failure,
     output::Report,
 };
 
@@ -32,28 +35,31 @@ pub(crate) struct Export {
 }
 
 #[derive(Serialize)]
-struct File {
-    topics: Vec<Entry>,
-    groups: Vec<Entry>,
+struct File<'a> {
+    topics: Vec<TopicEntry<'a>>,
+    groups: Vec<GroupEntry<'a>>,
     quotas: Vec<QuotaEntry>,
 }
 
-/// A topic or a consumer group as its own commands print it, with the settings that they omit.
-#[derive(Default, Serialize)]
-struct Entry {
+/// A topic as `topicList` prints it, with the settings that that omits.
+#[derive(Serialize)]
+struct TopicEntry<'a> {
     #[serde(flatten)]
-    settings: Value,
+    overview: Overview,
     #[serde(skip_serializing_if = "Option::is_none")]
-    attributes: Option<AttributeMap>,
+    attributes: Option<&'a AttributeMap>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    dedup: Option<Value>,
+    dedup: Option<DedupSettings<'a>>,
     #[serde(skip_serializing_if = "Not::not")]
     expire_unread: bool,
 }
 
-fn entries(list: impl Serialize) -> Result<Vec<Entry>> {
-    let list: Vec<Value> = serde_json::from_value(serde_json::to_value(list)?)?;
-    Ok(list.into_iter().map(|settings| Entry { settings, ..Entry::default() }).collect())
+#[derive(Serialize)]
+struct GroupEntry<'a> {
+    #[serde(flatten)]
+    settings: GroupSettings,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attributes: Option<&'a AttributeMap>,
 }
 
 /// The text goes through a `Value`, which sorts the keys as in the output of `--json`.
@@ -64,13 +70,41 @@ fn pretty(output: impl Serialize) -> Result<String> {
 impl Export {
     /// Topics, consumer groups and quotas, as JSON.
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
-        let mut all = File {
-            topics: entries(&topic::list(session).await?.json()["topics"])?,
-            groups: entries(consumer_group::all_settings(session).await?)?,
-            quotas: quotas::list(session).await?.into_iter().map(quotas::entry).collect(),
+        let topics = topic::overviews(session).await?;
+        let groups = consumer_group::all_settings(session).await?;
+        let quotas = quotas::list(session).await?.into_iter().map(quotas::entry).collect();
+
+        let listed = session.call(ListAttributesRequest::default()).await?.attributes;
+        let set = listed.iter().filter(|one| !one.values.is_empty());
+        let attributes: BTreeMap<_, _> =
+            set.map(|one| ((one.kind(), one.name.clone()), &one.values)).collect();
+
+        let mut hosts = BTreeMap::<_, Vec<_>>::new();
+        for host in queue_counts::list(session, "").await? {
+            hosts.entry(host.topic.clone()).or_default().push(host);
+        }
+
+        let topic_entry = |overview: Overview| {
+            let hosts = hosts.get(&overview.name).map_or(&[][..], Vec::as_slice);
+            let dedup =
+                hosts.iter().rev().find_map(|host| host.keys.as_ref()?.deduplication.as_ref());
+            TopicEntry {
+                attributes: attributes.get(&(LimitedKind::Topic, overview.name.clone())).copied(),
+                dedup: dedup.map(DedupSettings::of),
+                // The file has one value for all broker groups, and an import must not widen a loss.
+                expire_unread: !hosts.is_empty() && hosts.iter().all(unread::expires),
+                overview,
+            }
         };
-        add_attributes(session, &mut all).await?;
-        add_host_settings(session, &mut all.topics).await?;
+        let group_entry = |settings: GroupSettings| GroupEntry {
+            attributes: attributes.get(&(LimitedKind::Group, settings.group.clone())).copied(),
+            settings,
+        };
+        let all = File {
+            topics: topics.into_iter().map(topic_entry).collect(),
+            groups: groups.into_iter().map(group_entry).collect(),
+            quotas,
+        };
 
         let report = Report::new(&all);
         let text = pretty(&all)?;
@@ -90,43 +124,6 @@ impl Export {
             path.display()
         )))
     }
-}
-
-/// Adds the deduplication and `expire_unread` to the topics that have them.
-async fn add_host_settings(session: &Session, topics: &mut [Entry]) -> Result<()> {
-    let mut by_name = BTreeMap::<_, Vec<_>>::new();
-    for host in queue_counts::list(session, "").await? {
-        by_name.entry(host.topic.clone()).or_default().push(host);
-    }
-
-    for entry in topics {
-        let Some(hosts) = entry.settings["name"].as_str().and_then(|name| by_name.get(name)) else {
-            continue;
-        };
-        let dedup = hosts.iter().rev().find_map(|host| host.keys.as_ref()?.deduplication.as_ref());
-        entry.dedup = dedup.map(dedup::as_json).map(serde_json::to_value).transpose()?;
-        // The file has one value for all broker groups, and an import must not widen a loss.
-        entry.expire_unread = hosts.iter().all(unread::expires);
-    }
-    Ok(())
-}
-
-/// Adds the lite and priority attributes to the topics and groups that have any.
-async fn add_attributes(session: &Session, all: &mut File) -> Result<()> {
-    let listed = session.partial(ListAttributesRequest::default()).await?;
-    Failure::of(listed.error)?;
-
-    let set = listed.attributes.iter().filter(|attribute| !attribute.values.is_empty());
-    let by_name: BTreeMap<_, _> =
-        set.map(|one| ((one.kind(), one.name.as_str()), &one.values)).collect();
-    let values = |kind, name: &Value| by_name.get(&(kind, name.as_str()?)).copied().cloned();
-    for topic in &mut all.topics {
-        topic.attributes = values(LimitedKind::Topic, &topic.settings["name"]);
-    }
-    for group in &mut all.groups {
-        group.attributes = values(LimitedKind::Group, &group.settings["group"]);
-    }
-    Ok(())
 }
 
 #[derive(Debug, Args)]

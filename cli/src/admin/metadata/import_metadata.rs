@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     admin::{
-        consumers::consumer_group,
+        consumers::consumer_group::GroupSettings,
         session::{Session, specs::one_cluster},
         topics::{attributes, lookup},
     },
@@ -79,10 +79,10 @@ fn parse(text: &str) -> Result<Metadata> {
 }
 
 #[derive(Serialize)]
-struct Imported<'a, S> {
+struct Imported<'a> {
     dry_run: bool,
     topics: Vec<TopicOutcome<'a>>,
-    groups: Vec<GroupOutcome<S>>,
+    groups: Vec<GroupOutcome>,
     system: &'a [String],
     not_imported: &'a [String],
 }
@@ -98,9 +98,9 @@ struct TopicOutcome<'a> {
 }
 
 #[derive(Serialize)]
-struct GroupOutcome<S> {
+struct GroupOutcome {
     #[serde(flatten)]
-    settings: S,
+    settings: GroupSettings,
     status: &'static str,
 }
 
@@ -132,7 +132,7 @@ fn report(file: &Metadata, plan: &Plan, dry_run: bool) -> Report {
     let mut group_rows = Rows::new(["consumer group", "enabled", "orderly", "retries", "status"]);
     let mut groups = Vec::new();
     for (config, status) in file.groups.iter().zip(&plan.groups) {
-        let settings = consumer_group::settings_json(config);
+        let settings = GroupSettings::of(config);
         groups.push(GroupOutcome { settings, status: status.name() });
         group_rows.push([
             config.group.clone(),

@@ -2,7 +2,6 @@
 
 use proto::admin::{Lagging, LimitedKind, ListSpecsRequest};
 use serde::Serialize;
-use serde_json::Value;
 
 use super::Session;
 use crate::failure::Failure;
@@ -50,9 +49,5 @@ impl Leftover {
         format!(
             "a failed deletion has left the {noun} {name} on {brokers}; to finish it, run: {command}"
         )
-    }
-
-    pub(crate) fn json(&self) -> Value {
-        serde_json::to_value(self).expect("a leftover has only strings")
     }
 }

@@ -73,11 +73,11 @@ pub(crate) struct Apply {
 }
 
 #[derive(Serialize)]
-struct Output<'a, L> {
+struct Output<'a> {
     dry_run: bool,
     changes: &'a [Drift],
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    leftovers: Vec<L>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    leftovers: &'a [Leftover],
 }
 
 /// Also takes a policy's form of a prefix, `shop-*`.
@@ -108,11 +108,8 @@ impl Apply {
         let count = |action| drifts.iter().filter(|drift| drift.action == action).count();
         let [created, updated, deleted] =
             [Action::Create, Action::Update, Action::Delete].map(count);
-        let report = Report::new(Output {
-            dry_run: self.dry_run,
-            changes: &drifts,
-            leftovers: leftovers.iter().map(Leftover::json).collect(),
-        });
+        let report =
+            Report::new(Output { dry_run: self.dry_run, changes: &drifts, leftovers: &leftovers });
         let report = leftovers.iter().map(Leftover::line).fold(report, Report::line);
         if drifts.is_empty() {
             return Ok(report.line("the cluster matches the files"));

@@ -99,9 +99,11 @@ pub(crate) struct DedupSettings<'a> {
     spread: bool,
 }
 
-pub(crate) fn as_json(settings: &Deduplication) -> DedupSettings<'_> {
-    let Deduplication { window_ms, max_keys, spread, .. } = *settings;
-    let can_conflict = settings.rule() != Some(DedupRule::Id);
-    let refuse_conflicts = can_conflict.then(|| settings.refuses_conflicts());
-    DedupSettings { key: &settings.key, window_ms, max_keys, refuse_conflicts, spread }
+impl<'a> DedupSettings<'a> {
+    pub(crate) fn of(settings: &'a Deduplication) -> Self {
+        let Deduplication { window_ms, max_keys, spread, .. } = *settings;
+        let can_conflict = settings.rule() != Some(DedupRule::Id);
+        let refuse_conflicts = can_conflict.then(|| settings.refuses_conflicts());
+        Self { key: &settings.key, window_ms, max_keys, refuse_conflicts, spread }
+    }
 }

@@ -413,9 +413,15 @@ struct TopicList<'a> {
     leftovers: &'a [Leftover],
 }
 
-pub(crate) async fn list(session: &Session) -> Result<Report> {
+/// All topics, by name.
+pub(crate) async fn overviews(session: &Session) -> Result<Vec<Overview>> {
     let mut topics: Vec<_> = topics(session).await?.iter().map(Overview::of).collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(topics)
+}
+
+pub(crate) async fn list(session: &Session) -> Result<Report> {
+    let topics = overviews(session).await?;
 
     // A topic with one broker group is deleted as a whole or not at all.
     let mut leftovers = Vec::new();
@@ -546,8 +552,8 @@ async fn check_unambiguous(session: &Session, topic: &Topic) -> Result<()> {
 }
 
 #[derive(Serialize)]
-struct Overview {
-    name: String,
+pub(crate) struct Overview {
+    pub(crate) name: String,
     message_type: String,
     permission: String,
     queues_per_broker: u32,
@@ -597,7 +603,7 @@ impl<'a> HostSettings<'a> {
         Self {
             brokers: hosts.iter().map(Counts::of).collect(),
             expire_unread: hosts.iter().any(unread::expires),
-            dedup: dedup.map(dedup::as_json),
+            dedup: dedup.map(DedupSettings::of),
         }
     }
 }

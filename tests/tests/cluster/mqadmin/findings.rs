@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use proto::clock::wall_now;
-use raftmq_client::Message;
+use raftmq_client::{FilterExpression, Message, SimpleConsumer};
 use serde_json::{Value, json};
 use tests::cluster::CATCH_UP;
 use tests::{Cluster, eventually};
 
-use super::messages::{consume, consumer, producer};
+use super::messages::{config, consume, consumer, producer};
 use super::shell::Shell;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -110,4 +110,66 @@ async fn the_timeline_of_an_imported_message_has_nothing_of_the_deleted_topic() 
     let timeline = shell.ok(&query).await;
     assert!(!timeline.contains("ACKNOWLEDGED") && !timeline.contains("REPEATED"), "{timeline}");
     cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_conflict_is_shown_for_its_consumer_group_alone() {
+    let cluster = Cluster::of(1).start().await;
+    let shell = Shell(&cluster);
+    shell.ok("updateTopic -t orders -w 1").await;
+
+    let _bystander = consumer(&cluster, "bill", "orders").await;
+    let _wide = consumer(&cluster, "billing", "orders").await;
+    let narrow = SimpleConsumer::builder(config(&cluster), "billing");
+    let _narrow = narrow.subscribe("orders", FilterExpression::tag("paid")).build().await.unwrap();
+
+    for command in ["consumerConnection", "consumerStatus"] {
+        let count = async |group: &str| {
+            let (_, output) = shell.run(&format!("{command} -g {group}")).await;
+            output.matches("conflict: consumer group billing ").count()
+        };
+        eventually("the conflict is shown", CATCH_UP, async || match count("billing").await {
+            1 => Ok(()),
+            count => Err(format!("{command}: {count}")),
+        })
+        .await;
+        assert_eq!(count("bill").await, 0, "{command}");
+    }
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_body_that_looks_like_an_empty_value_is_shown() {
+    let cluster = Cluster::of(1).start().await;
+    let shell = Shell(&cluster);
+    shell.ok("updateTopic -t orders -w 1").await;
+    shell.ok("sendMessage -t orders -p {}").await;
+
+    let shown = shell.ok("queryMsgByOffset -t orders -b broker-a -i 0 -o 0").await;
+    let is_body = |line: &str| line.split_whitespace().eq(["body", "{}"]);
+    assert!(shown.lines().any(is_body), "{shown}");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_progress_of_all_consumer_groups_has_the_broker_groups_that_respond() {
+    let cluster = Cluster::of(1).groups(2).start().await;
+    let shell = Shell(&cluster);
+    cluster.topic("orders", 1).await;
+    shell.ok("updateSubGroup -g billing").await;
+    shell.ok("resetOffsetByTime -g billing -t orders -s 0 --yes").await;
+    shell.ok("checkMsgSendRT -t orders -a 10").await;
+    let queues = shell.json("consumerProgress -g billing").await["queues"].take();
+    assert_eq!(queues[0]["broker"], "broker-a");
+
+    cluster.groups[1].kill();
+    let output = shell.exits(3, "consumerProgress --json").await;
+    let shown: Value =
+        serde_json::Deserializer::from_str(&output).into_iter().next().unwrap().unwrap();
+
+    let billing = shown["groups"].as_array().unwrap().iter().find(|one| one["group"] == "billing");
+    assert_ne!(queues[0]["lag"], 0);
+    assert_eq!(billing.unwrap()["lag"], queues[0]["lag"], "{output}");
+    assert!(output.contains("broker-b"), "{output}");
+    cluster.no_panics();
 }
