@@ -32,7 +32,7 @@ pub(super) async fn at(
         by: Some(By::Place(QueuePlace { queue_id, offset })),
         ..Default::default()
     };
-    Ok(api.call(ScanMessagesRequest::from(request)).await?.messages.pop())
+    Ok(api.call(request).await?.messages.pop())
 }
 
 /// Like [`at`], with the details of a dead letter or a copy.
@@ -57,7 +57,7 @@ pub(super) async fn browsed_at(
         max: 1,
         ..Default::default()
     };
-    let found = api.call(request).await?.messages.pop();
+    let found = api.call(ScanMessagesRequest::from(request)).await?.messages.pop();
     Ok(found
         .filter(|browsed| browsed.stored.as_ref().is_some_and(|stored| stored.offset == offset)))
 }

@@ -99,7 +99,7 @@ pub(super) async fn write(rpc: &Rpc, register: &str, value: u64) -> Result<Respo
                 max_attempts: Some(positive),
                 ..Default::default()
             };
-            timed(admin.alter_spec(admin::AlterSpecRequest::from(change))).await?.error
+            timed(Box::pin(admin.alter_spec(admin::AlterSpecRequest::from(change)))).await?.error
         }
         Setting::Queues => timed(admin.put_topic(topic(register, positive))).await?.error,
     };

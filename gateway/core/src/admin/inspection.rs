@@ -11,8 +11,6 @@ use proto::admin::{
 use super::{AdminFanout, calls, fanout::chosen, merge::Responses};
 use crate::Caller;
 
-/// Messages in a page, at most.
-const PAGE_MESSAGES: usize = 1000;
 /// A page takes no further message once its bodies have this many bytes.
 const PAGE_BYTES: usize = 16 << 20;
 
@@ -83,7 +81,7 @@ impl AdminFanout {
         })
     }
 
-    /// Without a `max`, a page has up to [`PAGE_MESSAGES`] of each broker group.
+    /// Without a `max`, the page has as many messages as each leader returns.
     pub(super) async fn scan(
         &self,
         caller: &Caller,

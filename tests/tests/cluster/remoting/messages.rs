@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message as _;
-use proto::admin::{self, change_request::Change};
+use proto::admin;
 use proto::classic::{self, operations_client::OperationsClient, request::Operation};
 use proto::clock::wall_now;
 use proto::remoting::{Frame, properties, send::Envelope};

@@ -1,7 +1,6 @@
 //! Messages that are sent back: their retries and dead letters point to the stored body.
 
 use bytes::Bytes;
-use proto::admin::{self, change_request::Change};
 use proto::remoting::Frame;
 use tests::classic::Connection;
 use tests::cluster::{CATCH_UP, ELECTION};

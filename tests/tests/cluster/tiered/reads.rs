@@ -177,7 +177,7 @@ async fn queries_and_browsing_find_every_message() {
     for (tags, key, step) in [("", "", 1), ("t0", "", 3), ("", "k0", 5)] {
         let mut before = None;
         collects(&Vec::from_iter((0..120).step_by(step)), async || {
-            let query = proto::admin::BrowseMessagesRequest {
+            let query = admin::BrowseMessagesRequest {
                 topic: TOPIC.into(),
                 tags: tags.into(),
                 key: key.into(),

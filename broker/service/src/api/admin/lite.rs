@@ -12,7 +12,7 @@ use proto::{ClientId, ConsumerGroup, Topic};
 use super::local::deadline;
 use crate::machine::{AttributeRecord, Attributes, LiteTopicStats};
 use crate::operations::Broker;
-use crate::replica::{Error, LiteError};
+use crate::replica::Error;
 
 pub(super) async fn list_attributes(
     broker: &Broker,

@@ -36,7 +36,6 @@ impl AdminFanout {
             create_only: request.create_only,
             update_only: request.update_only,
             hide_unread: request.hide_unread,
-            ..Mode::default()
         };
         match (request.topic, request.group, request.parts) {
             (Some(topic), None, None) if !request.reassign_to.is_empty() => {
