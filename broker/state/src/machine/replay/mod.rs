@@ -1,8 +1,8 @@
 //! Commands that no leader proposes. Stored logs and backups hold them, so their bytes and their
 //! effects never change.
 //!
-//! The tags of `PutGroup` and `SwitchGroup` are only replayed too. Their structs are in `catalog`,
-//! because leaders propose them as parts of `PutSetting`.
+//! The tags of `PutGroup`, `SwitchGroup` and `PutAttributes` are only replayed too. Their structs stay
+//! with the code that applies `PutGroupSpec` and `PutTopicSpec`, which have the same effects.
 
 mod close_queues;
 mod put_filters;
