@@ -27,6 +27,19 @@ fn a_topic_is_created_and_listed() {
 }
 
 #[test]
+fn a_setting_that_an_old_access_point_drops_fails_the_command() {
+    let cluster = Cluster::start();
+    let update = "updateTopic -t orders --dedupRefuseConflicts false --dedupKey";
+
+    let dropped = cluster.mqadmin(&format!("{update} keys"));
+    assert_eq!(dropped.status.code(), Some(1));
+    assert!(stderr(&dropped).contains("upgrade it, and repeat"), "{}", stderr(&dropped));
+
+    let without_conflicts = cluster.mqadmin(&format!("{update} id"));
+    assert!(without_conflicts.status.success(), "{}", stderr(&without_conflicts));
+}
+
+#[test]
 fn topics_and_groups_are_deleted_and_quotas_set() {
     use admin::change_request::Change;
     let cluster = Cluster::start();

@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use proto::admin::error::Fate;
 use proto::admin::{
     GroupProgressRequest, GroupProgressResponse, GroupStats, ListGroupsRequest, ListGroupsResponse,
-    ListStatsRequest, QueueProgress,
+    ListStatsRequest, QueueProgress, TopicInfo,
 };
 use proto::{ConsumerGroup, Topic, v2::MessageType};
 use serde::Serialize;
@@ -102,8 +102,13 @@ impl Progress {
     }
 
     async fn of_one(&self, session: &Session, group: &ConsumerGroup) -> Result<Report> {
-        let all = reachable_queues(session, group.as_str(), None).await?;
-        let (parts, stats_failure) = list_stats(session, group.to_string()).await;
+        // Each read waits for a broker group that is down, so they run side by side.
+        let (all, (parts, stats_failure), topics) = tokio::join!(
+            reachable_queues(session, group.as_str(), None),
+            list_stats(session, group.to_string()),
+            lookup::topics(session),
+        );
+        let all = all?;
         let only = self.topic.as_ref();
         let obstacles = Obstacles::of(group, &parts, only.map(Topic::as_str));
 
@@ -163,7 +168,7 @@ impl Progress {
         }
 
         let total = queues.iter().map(lag).sum();
-        let by_priority = lag_by_priority(session, &queues).await;
+        let by_priority = lag_by_priority(&topics.unwrap_or_default(), &queues);
         let rollouts = rollouts::list(&parts, only);
         let expired = expired_unread(&parts, only);
         let json = GroupProgress {
@@ -252,7 +257,12 @@ impl Progress {
             ]);
             summaries.push(summary);
         }
-        Ok(Report::new(AllGroups { groups: summaries }).rows(rows).beside(error))
+
+        let mut report = Report::new(AllGroups { groups: summaries }).rows(rows);
+        if error.is_some() {
+            report = report.line("these numbers leave out the broker groups that did not respond");
+        }
+        Ok(report.beside(error))
     }
 
     /// The unread messages that each consumer group has lost; `None` if that is unknown.
@@ -281,11 +291,10 @@ fn expired_unread<'a>(parts: &'a [GroupStats], only: Option<&Topic>) -> Vec<Expi
 }
 
 /// For each PRIORITY topic among `queues`, the lag by priority over all broker groups.
-async fn lag_by_priority(
-    session: &Session,
+fn lag_by_priority(
+    topics: &[TopicInfo],
     queues: &[QueueProgress],
 ) -> BTreeMap<String, BTreeMap<u32, u64>> {
-    let topics = lookup::topics(session).await.unwrap_or_default();
     let topics = topics.iter().filter(|info| lookup::has_type(info, MessageType::Priority));
     let topics: BTreeSet<_> = topics.map(lookup::name).collect();
     let mut lags = BTreeMap::<_, BTreeMap<_, _>>::new();

@@ -47,11 +47,22 @@ pub(crate) async fn alter(
     let wants_expiry = expires_unread(request.topic.as_ref(), request.group.as_ref());
     let wants_no_order = request.group.as_ref().is_some_and(GroupSpec::ignore_order);
     let wants_spread = request.topic.as_ref().is_some_and(TopicSpec::dedup_spread);
+    let accepts_conflicts =
+        request.topic.as_ref().is_some_and(|topic| topic.dedup_refuse_conflicts == Some(false));
     let response = session.call(request).await?;
 
     if wants_expiry && !expires_unread(response.topic.as_ref(), response.group.as_ref()) {
         let why = "the access point does not know expire_unread, and has taken only the rest of the \
                    change; upgrade it, and repeat the command";
+        return Err(Failure::Rejected(why.to_owned()));
+    }
+
+    // An access point that does not know `dedup_spread` stores no `false` here, so the default applies.
+    let has_lost_false =
+        |topic: &TopicSpec| topic.dedup_spread.is_none() && !matches!(topic.dedup_key(), "" | "id");
+    if accepts_conflicts && response.topic.as_ref().is_some_and(has_lost_false) {
+        let why = "the access point cannot keep dedup_refuse_conflicts off, and has taken only the \
+                   rest of the change; upgrade it, and repeat the command";
         return Err(Failure::Rejected(why.to_owned()));
     }
 

@@ -59,6 +59,8 @@ impl proto::mock::PartialAdmin for FakeAdmin {
                 state.topics.push(new_topic(&change));
             }
             response.topic_info = state.topics.iter().find(|topic| is_same(topic)).cloned();
+            // Like an access point of 0.1.5, it reports no `dedup_spread`.
+            response.topic = change.dedup_key.is_some().then_some(change);
         }
         if let Some(change) = request.group {
             let group = StoredGroup::new(&change.group).changed(&change, 1).unwrap();

@@ -171,5 +171,6 @@ async fn the_progress_of_all_consumer_groups_has_the_broker_groups_that_respond(
     assert_ne!(queues[0]["lag"], 0);
     assert_eq!(billing.unwrap()["lag"], queues[0]["lag"], "{output}");
     assert!(output.contains("broker-b"), "{output}");
+    assert!(shell.exits(3, "consumerProgress").await.contains("these numbers leave out"));
     cluster.no_panics();
 }
