@@ -157,7 +157,9 @@ async fn look_up(ctx: &RequestContext, topic: &str) -> Result<Value, Problem> {
     let total = found.messages.len();
     let messages = ctx.table("page", found.messages, |stored| message::row(topic, stored));
     let in_words = |found| Text(wording::pending(found, format::time_with_zone)).to_string();
-    let truncated = found.truncated || (pending.is_incomplete && pending.matches.is_empty());
+    // A failure has its own notice, and a narrower search would not help.
+    let ran_out_of_time = pending.is_incomplete && ctx.api.is_complete();
+    let truncated = found.truncated || (ran_out_of_time && pending.matches.is_empty());
     let pending = pending.matches.iter().take(PAGE_ROWS.into()).map(in_words).collect::<Value>();
     Ok(context! { messages, total, timeline, pending, truncated })
 }

@@ -26,7 +26,7 @@ const REQUIRED_VALUES = {
 };
 
 /** These remove the subjects of other actions, so they are confirmed last, in this order. */
-const REMOVALS = ['forget-topic', 'purge', 'delete-policy', 'delete-user', 'delete-topic', 'delete-group'].map(action => `/actions/${action}`);
+const REMOVALS = ['resend', 'forget-topic', 'purge', 'delete-policy', 'delete-user', 'delete-topic', 'delete-group'].map(action => `/actions/${action}`);
 
 /** @typedef {{ method: string, path: string, fields: Record<string, string>, from?: string }} Request */
 

@@ -1,7 +1,7 @@
 // Reviews and confirms the actions of operations.rs in Chromium, and writes the pages' texts to $SHOWN.
 //
 // $ACTIONS lists them, each with its fields as a query. With $KILLS, that process dies after the review; the
-// plan is then reviewed again, and the first one is confirmed. Each confirmation is a double click.
+// plan is then reviewed again, and the first one is confirmed. Each confirmation is sent twice.
 'use strict';
 
 const assert = require('node:assert/strict');
@@ -10,7 +10,7 @@ const { writeFileSync } = require('node:fs');
 const { test } = require('node:test');
 
 const { launchChromium } = require('./chromium');
-const { Client, WAIT_MS, eventually, expect, topicForm } = require('./client');
+const { Client, WAIT_MS, expect, topicForm } = require('./client');
 
 /** @type {string[]} */
 const actions = JSON.parse(process.env.ACTIONS);
@@ -39,16 +39,12 @@ async function review(context, action) {
 
 /** @param {import('playwright-core').Page} page */
 async function confirm(page) {
-  await page.getByRole('button', { name: 'Confirm' }).evaluate(button => {
-    button.click();
-    setTimeout(() => button.click(), 5);
-  });
+  // A real double click can cancel both navigations, so its first request is sent beside the browser.
+  const token = await page.locator('[name=token]').inputValue();
+  await Promise.all([client.post('/confirm', { token }), page.getByRole('button', { name: 'Confirm' }).click()]);
+  await page.waitForURL(/confirm/);
 
-  // The second click aborts the first one's navigation, which waitForURL would report.
-  const text = await eventually(() => {
-    assert.match(page.url(), /confirm/);
-    return textOf(page);
-  });
+  const text = await textOf(page);
   assert.doesNotMatch(text, /Request failed|has expired/);
   return text;
 }

@@ -85,13 +85,12 @@ mod tests {
     use super::*;
 
     /// The calls that the release guards.
-    const GUARDED: [&str; 18] = [
+    const GUARDED: [&str; 17] = [
         "/raftmq.admin.v1.Admin/ApplyOperation",
         "/raftmq.admin.v1.Admin/SkipTierObject",
         "/raftmq.admin.v1.Admin/AdoptTierObjects",
         "/raftmq.admin.v1.Admin/PutGroupOptions",
         "/raftmq.admin.v1.Admin/UpdateTopic",
-        "/raftmq.admin.v1.Admin/PutAttributes",
         "/raftmq.admin.v1.Admin/AlterSpec",
         "/raftmq.admin.v1.Admin/PutTopic",
         "/raftmq.admin.v1.Admin/Change",

@@ -19,7 +19,7 @@ use crate::machine::{SettingKey, Verdict};
 use crate::monitoring::Rpc;
 use crate::replica::Error;
 
-/// An access point turns the other changes of a topic into `AlterSpec`.
+/// An access point turns the other changes of a specification into `AlterSpec`.
 const ONLY_ALTER_SPEC: Error =
     Error::BadSetting { field: "the request", why: "must reach a leader as AlterSpec" };
 
@@ -103,7 +103,12 @@ service! {
             this.groups(Caller::of(&request).scope.group).await;
         put_group_options(PutGroupOptionsRequest) -> PutGroupOptionsResponse = {
             let options = request.into_inner().options.unwrap_or_default();
-            broker.catalog.put_group_options(&options, deadline()).await?;
+            if !options.deleted {
+                return Err(ONLY_ALTER_SPEC);
+            }
+
+            let group = options.group.parse()?;
+            broker.catalog.delete_group_settings(group, options.version, deadline()).await?;
             Ok(PutGroupOptionsResponse::default())
         };
         list_group_options(ListGroupOptionsRequest) -> ListGroupOptionsResponse =

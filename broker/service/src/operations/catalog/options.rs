@@ -45,18 +45,19 @@ impl CatalogOps {
         Ok(())
     }
 
-    pub(crate) async fn put_group_options(
+    /// Deletes a consumer group's settings, and keeps its offsets.
+    pub(crate) async fn delete_group_settings(
         &self,
-        options: &GroupOptions,
+        group: ConsumerGroup,
+        version: u64,
         deadline: Instant,
     ) -> Result<(), Error> {
-        self.replica.leading()?;
-        let put = PutGroupOptions {
-            group: options.group.parse()?,
-            options: self.encode_group_options(options)?,
-        };
+        let deletion =
+            GroupOptions { group: group.to_string(), deleted: true, version, ..Default::default() };
+        let put = PutGroupOptions { group, options: encode_options(&deletion)? };
+
         self.replica.propose(&Command::PutGroupOptions(put), deadline).await?;
-        tracing::info!(?options, "consumer group options set");
+        tracing::info!(group = deletion.group, "consumer group settings deleted");
         Ok(())
     }
 

@@ -100,6 +100,9 @@ const HARMLESS: &[&str] = &[
     // Leaders refuse the first beside a consumer group, and ignore the second.
     "PreviewDeletion.topic",
     "PreviewDeletion.limits.topic",
+    // A leader takes only the name and the version of a deletion.
+    "PutGroupOptions.options.pop_topics",
+    "PutGroupOptions.options.pull_topics",
     // An access point replaces the route.
     "UpdateTopic.route.config.topic",
 ];
