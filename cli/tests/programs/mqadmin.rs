@@ -239,7 +239,7 @@ fn connections_are_listed_with_their_conflicts() {
     cluster.json("updateTopic -t other");
     let consumers = cluster.json("consumerConnection -g billing");
     assert_eq!(consumers["connections"][0]["topics"]["orders"], "a || b");
-    assert_eq!(consumers["conflicts"][0], "billing: two filters");
+    assert_eq!(consumers["conflicts"][0], "consumer group billing has two filters");
     let producers = cluster.json("producerConnection -t orders");
     assert_eq!(producers["connections"].as_array().unwrap().len(), 1);
     assert_eq!(cluster.json("producerConnection -t other")["connections"], Value::Array(vec![]));

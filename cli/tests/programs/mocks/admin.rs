@@ -343,7 +343,7 @@ impl proto::mock::PartialAdmin for FakeAdmin {
                 client(1, "", &[("orders", "")]),
                 client(3, "billing", &[("orders", "a || b")]),
             ],
-            conflicts: vec!["billing: two filters".into()],
+            conflicts: vec!["consumer group billing has two filters".into()],
         }))
     }
 
