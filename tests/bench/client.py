@@ -1,175 +1,145 @@
-"""The clients that generate load, and what they measure."""
+"""The Java driver that generates load, and what it measures. Round.java describes the protocol."""
 
 import functools
 import json
 import subprocess
 import threading
-from collections.abc import Callable, Sequence
-from dataclasses import astuple, dataclass
-from pathlib import Path
-from typing import Any, Protocol
+import time
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import batched
+from typing import Any, NamedTuple
 
 from cluster import Cluster, Failed
-from usage import Snapshot, Usage, heap_mib, memory_samples
+from usage import Snapshot, Usage, memory_samples
 
-# A client is killed when a command takes this much longer than it should.
-TIMEOUT_SECONDS = 60
-# These loads ignore `seconds`, and handle all `most` messages at this rate or faster.
-COUNTED_KINDS = ("fill-numbered", "push")
-MIN_COUNTED_RATE = 200
+TOOL_TIMEOUT_SECONDS = 60
+# The driver is killed when a command takes this much longer than it should. It may write a backlog first.
+DRIVER_TIMEOUT_SECONDS = 360
+# Followers finish their part of a load a little after the client.
+FOLLOWER_LAG_SECONDS = 0.02
+
+type Command = Mapping[str, Any]
 
 
-@dataclass(frozen=True)
-class Command:
-    """A load as Loop.java and bench_peers read it. It ends after `seconds` or `most` messages."""
-
-    kind: str
-    topic: str
-    size: int
-    batch: int
-    in_flight: int
-    seconds: float
-    most: int
-    # For FrameLoop.java: the number of connections, groups, topics or tags.
-    spread: int | None = None
-
-    @property
-    def longest_seconds(self) -> float:
-        return self.most / MIN_COUNTED_RATE if self.kind in COUNTED_KINDS else self.seconds
+class Response(NamedTuple):
+    result: dict[str, Any]
+    # Each measured interval has a snapshot at its beginning, and one at its end.
+    snapshots: list[Snapshot]
+    log_entries: int
 
 
 @dataclass(frozen=True)
 class Sample:
+    """The measurements of one round."""
+
     messages: int
     seconds: float
     p50_ms: float
     p99_ms: float
     usage: Usage
     peak_mib: float
-    heap_mib: int | None
-    log_entries: int = 0
+    log_entries: int
 
+    @property
+    def rate(self) -> float:
+        return self.messages / self.seconds
 
-class Client(Protocol):
-    def measure(self, command: Command) -> Sample: ...
+    @property
+    def server_us(self) -> float:
+        return 1e6 * self.usage.server_cpu / self.messages
 
-    def check_health(self) -> None:
-        """Raises `Failed` unless the client sees all replicas, and the same leaders as before."""
+    @property
+    def leader_us(self) -> float:
+        return 1e6 * self.usage.leader.cpu / self.messages
 
-    def disconnect(self) -> None:
-        """The next command connects anew, and fetches its routes again."""
+    @property
+    def client_us(self) -> float:
+        return 1e6 * self.usage.client_cpu / self.messages
 
 
 class Process:
-    """A client that takes a command a line. It starts on first use, and again if it has ended."""
+    """A driver's JVM. It starts on first use, and again if it has ended."""
 
     def __init__(self, owner: Cluster, name: str, command: Sequence[object]) -> None:
         self._spawn = functools.partial(owner.spawn, name, command, piped=True)
         self._process: subprocess.Popen[str] | None = None
 
-    def call(
-        self, cluster: Cluster, words: Sequence[object], seconds: float = 0
-    ) -> tuple[dict[str, Any], list[Snapshot]]:
+    def call(self, cluster: Cluster, command: Command, prepare: Callable[[], None] = lambda: None) -> Response:
+        """Calls `prepare` before each measured interval."""
         if self._process is None or self._process.poll() is not None:
             self._process = self._spawn()
         process = self._process
-        assert process.stdout is not None
-        watchdog = threading.Timer(2 * seconds + TIMEOUT_SECONDS, process.kill)
+
+        watchdog = threading.Timer(2 * command.get("seconds", 0) + DRIVER_TIMEOUT_SECONDS, process.kill)
         watchdog.start()
-        result, marks = None, list[Snapshot]()
         try:
-            print(*(word for word in words if word is not None), file=process.stdin, flush=True)
-            for line in process.stdout:
-                if line.startswith("@ {"):
-                    result = json.loads(line[2:])
-                    if "error" in result:
-                        raise Failed(result["error"])
-                    return result, marks
-                if line.startswith("@ "):
-                    marks.append(Snapshot(cluster, process.pid))
-            raise Failed("the client ended or timed out")
+            print(*(f"{key}={value}" for key, value in command.items()), sep="\t", file=process.stdin, flush=True)
+            response = _follow(process, cluster, prepare)
+        except BaseException:
+            # Its next output would be taken for the result of another command.
+            process.kill()
+            process.wait()
+            raise
         finally:
             watchdog.cancel()
-            if result is None:
-                # Its next output would be taken for the result of another command.
-                process.kill()
-                process.wait()
+
+        if "error" in response.result:
+            raise Failed(response.result["error"])
+        return response
+
+
+def _follow(process: subprocess.Popen[str], cluster: Cluster, prepare: Callable[[], None]) -> Response:
+    assert process.stdout is not None
+    snapshots: list[Snapshot] = []
+    entries = 0
+    for line in process.stdout:
+        if line.startswith("@ {"):
+            return Response(json.loads(line[2:]), snapshots, entries)
+
+        # Entries are counted outside the interval, because that takes a server's CPU time.
+        if line == "@ begin\n":
+            prepare()
+            entries -= cluster.log_entries()
+            snapshots.append(Snapshot(cluster, process.pid))
+        elif line == "@ end\n":
+            time.sleep(FOLLOWER_LAG_SECONDS)
+            snapshots.append(Snapshot(cluster, process.pid))
+            entries += cluster.log_entries()
+        else:
+            continue
+        print(file=process.stdin, flush=True)
+    raise Failed("the driver ended or timed out")
 
 
 @dataclass(frozen=True)
-class Loop:
-    """A client process as one cluster uses it."""
+class Driver:
+    """A driver's JVM as one cluster uses it."""
 
     cluster: Cluster
     process: Process
-    # Names the cluster to a Java client, which serves several.
-    address: str | None = None
+    # These settings of every command name the cluster, because the JVM serves several.
+    addresses: Command
 
-    def create_topic(self, topic: str, queues: int) -> None:
-        self.process.call(self.cluster, [self.address, "create", topic, queues])
+    def call(self, command: Command, prepare: Callable[[], None] = lambda: None) -> Response:
+        return self.process.call(self.cluster, {**self.addresses, **command}, prepare)
 
-    def check_health(self) -> None:
-        self._tell_java("check")
-
-    def check_access(self) -> None:
-        self._tell_java("check-access")
-
-    def disconnect(self) -> None:
-        self._tell_java("disconnect")
-
-    def _tell_java(self, word: str) -> None:
-        # bench_peers keeps nothing between loads.
-        if self.address:
-            self.process.call(self.cluster, [self.address, word])
-
-    def measure(self, command: Command) -> Sample:
-        words = [self.address, *astuple(command)]
+    def measure(self, command: Command, prepare: Callable[[], None] = lambda: None) -> Sample:
         with memory_samples(self.cluster) as memory:
-            result, (begin, end) = self.process.call(self.cluster, words, command.longest_seconds)
-        return _sample(result, end.since(begin), max(memory), self.cluster)
+            result, snapshots, entries = self.call(command, prepare)
+        if not result["messages"]:
+            raise Failed("no message in the measured time")
 
-
-@dataclass(frozen=True)
-class MqBench:
-    """Unary gRPC sends to one address, as the official clients make them."""
-
-    cluster: Cluster
-    binaries: Path
-    address: Callable[[], str]
-    # Sends per second of an open loop.
-    rate: int | None = None
-
-    def check_health(self) -> None:
-        pass
-
-    def disconnect(self) -> None:
-        pass
-
-    def measure(self, command: Command) -> Sample:
-        flags = {
-            "endpoint": self.address(),
-            "topic": command.topic,
-            "size": command.size,
-            "in-flight": command.in_flight,
-            "duration": f"{command.seconds * 1000:.0f}ms",
-            # So that the messages and the CPU time belong to the same interval.
-            "warm-up": "0s",
-        }
-        if self.rate:
-            flags["rate"] = self.rate
-        words = [self.binaries / "mqbench", "--json", "produce"]
-        words += [f"--{flag}={value}" for flag, value in flags.items()]
-        begin = Snapshot(self.cluster, None)
-        with memory_samples(self.cluster) as memory:
-            output = run_tool(self.cluster, *words, seconds=command.seconds)
-        used = Snapshot(self.cluster, None).since(begin)
-        result = json.loads(output)["figures"][0]
-        if any(result["failures"].values()):
-            raise Failed(f"sends failed: {result['failures']}")
-        if self.rate and result["latency"]:
-            # Includes the sends that were due in the measured time, and ended after it.
-            result["messages"] = result["latency"]["samples"]
-        return _sample((result["latency"] or {}) | result, used, max(memory), self.cluster)
+        intervals = (end.since(begin) for begin, end in batched(snapshots, 2, strict=True))
+        return Sample(
+            messages=result["messages"],
+            seconds=result["seconds"],
+            p50_ms=result.get("p50_ms", 0),
+            p99_ms=result.get("p99_ms", 0),
+            usage=functools.reduce(Usage.plus, intervals),
+            peak_mib=max(memory),
+            log_entries=entries,
+        )
 
 
 def run_tool(cluster: Cluster, *words: object, seconds: float = 0) -> str:
@@ -178,17 +148,9 @@ def run_tool(cluster: Cluster, *words: object, seconds: float = 0) -> str:
         cwd=cluster.directory,
         text=True,
         capture_output=True,
-        timeout=seconds + TIMEOUT_SECONDS,
+        timeout=seconds + TOOL_TIMEOUT_SECONDS,
         check=False,
     )
     if done.returncode:
         raise Failed(done.stderr.strip())
     return done.stdout
-
-
-def _sample(result: dict[str, Any], used: Usage, peak_mib: float, cluster: Cluster) -> Sample:
-    if not result["messages"]:
-        raise Failed("no message in the measured time")
-    p50_ms, p99_ms = result.get("p50_ms", 0), result.get("p99_ms", 0)
-    heap = heap_mib(cluster)
-    return Sample(result["messages"], result["seconds"], p50_ms, p99_ms, used, peak_mib, heap)

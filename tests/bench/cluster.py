@@ -105,7 +105,6 @@ class Cluster:
             # A compiler thread that ends takes its CPU time out of the measurement.
             "-XX:-UseDynamicNumberOfCompilerThreads",
             "-XX:-UsePerfData",
-            f"-Xlog:gc:file={self.logs / name}.gc",
             f"-Duser.home={self.logs / name}",
             f"-Djava.io.tmpdir={self.directory}",
             f"-Djdk.net.hosts.file={self.hosts}",

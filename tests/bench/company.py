@@ -12,34 +12,33 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import isolation
 import report
+from client import Response
 from cluster import REPLICAS, Cluster, Failed
 from schedule import ERRORS
-from systems import Context, install_java_clients, raftmq
-from usage import Snapshot
+from systems import Context, install_driver, raftmq
 
 PLACEMENTS = ("spread", "leader", "follower")
 Results = dict[tuple[str, int], dict[str, float]]
 
 
 class Company:
-    """One size and placement, on a new cluster. The load is CompanyLoop.java."""
+    """One size and placement, on a new cluster. The load is Company.java."""
 
     def __init__(self, args: argparse.Namespace, cluster: Cluster, placement: str) -> None:
-        context = Context(args.binaries, args.binaries, args.work, cluster)
+        context = Context(args.binaries, args.work, cluster)
         raftmq.start_servers(cluster, context)
         self._args, self._cluster, self._placement = args, cluster, placement
-        self._client = context.jvm("CompanyLoop")
+        self._client = context.jvm("Company")
         self._pids = dict(zip(REPLICAS, cluster.replicas))
 
     def run(self, size: int) -> Iterator[tuple[str, float]]:
         leader, began = self._roles()[0], time.monotonic()
-        self._call("topics", self._cluster.address(leader), size)
+        self._call("topics", replicas=self._cluster.address(leader), topics=size)
         yield "topic creation, s", time.monotonic() - began
-        self._call("start", self._targets())
+        self._call("start", replicas=self._targets())
         yield from self._steady()
         if self._roles()[0] != leader:
             raise Failed("leadership moved without a fault, so the roles are wrong")
@@ -47,7 +46,7 @@ class Company:
             self._cluster.kill_replica(self._pids.pop(leader))
             yield from self._fault("leader kill", "failover")
             yield from self._fault("consumer restart", "restart")
-        counts, _ = self._call("finish")
+        counts = self._call("finish").result
         yield from ((f"messages {name}", count) for name, count in counts.items())
         if counts["missing"]:
             raise Failed(f"{counts['missing']} acknowledged messages were not delivered")
@@ -55,7 +54,7 @@ class Company:
             raise Failed("some sends never succeeded")
 
     def _steady(self) -> Iterator[tuple[str, float]]:
-        result, (begin, end) = self._call("steady", self._args.seconds)
+        result, (begin, end), _ = self._call("steady", seconds=self._args.seconds)
         pids = [*(self._pids[node] for node in self._roles()), self._cluster.servers[0]]
         roles = ("leader", "follower 1", "follower 2", "NameServer")
         used = end.since(begin)
@@ -72,7 +71,7 @@ class Company:
         yield "failed requests", result["failed"]
 
     def _fault(self, title: str, command: str) -> Iterator[tuple[str, float]]:
-        result, _ = self._call(command, self._targets())
+        result = self._call(command, replicas=self._targets()).result
         yield f"{title}: deliveries resumed, s", result["resumed"]
         yield f"{title}: slowest delivery, s", result["slowest"]
 
@@ -86,8 +85,9 @@ class Company:
         chosen = {"spread": nodes, "leader": nodes[:1], "follower": nodes[1:2]}[self._placement]
         return ",".join(map(self._cluster.address, chosen))
 
-    def _call(self, *words: object) -> tuple[dict[str, Any], list[Snapshot]]:
-        return self._client.call(self._cluster, ["company", *words], self._args.limit)
+    def _call(self, phase: str, **settings: object) -> Response:
+        # Only --limit bounds a phase without a time of its own.
+        return self._client.call(self._cluster, {"kind": phase, "seconds": self._args.limit, **settings})
 
 
 def row(name: str, results: Results) -> dict[str, str]:
@@ -132,7 +132,7 @@ def arguments() -> argparse.Namespace:
 def main() -> int:
     args = arguments()
     if not args.isolated:
-        install_java_clients(args.work)
+        install_driver(args.work)
         isolation.enter()
     isolation.set_up(args.limit)
     results: Results = {case: {} for case in itertools.product(args.placement, sorted(args.sizes))}

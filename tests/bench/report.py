@@ -1,48 +1,51 @@
 """The results of a run as Markdown."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from operator import attrgetter
 from statistics import mean, median
+from typing import NamedTuple
 
-import metrics
 from client import Sample
 from loads import LOADS
-from metrics import Metric
-from ratios import FURTHER, HEADLINE, Ratio
-from stages import STAGES, SYSTEMS, Case
+from systems import System, baseline_name
 from usage import WARM_COMPILER_SHARE
 
-Results = Mapping[Case, Sequence[Sample]]
+
+class Case(NamedTuple):
+    system: str
+    load: str
+
+
+type Results = Mapping[Case, Sequence[Sample]]
+type Row = dict[str, str]
 
 LEGEND = f"""\
-Values are medians of the rounds. A star marks a value from a load in which JIT compilers still \
-took {100 * WARM_COMPILER_SHARE:.0f} % or more of the CPU time. `us`: CPU time per message, \
-without those compilers. `other %`: the part of the machine that other processes took. `written`, \
-`read`, `from disk`: bytes of one replica per body byte. `peak MiB`: anonymous memory of the \
-largest replica; for a JVM, its largest heap after a collection.
+Values are medians of the rounds, for one message or call. Above 1, a ratio favours RaftMQ. A star \
+marks a load in which JIT compilers took over {100 * WARM_COMPILER_SHARE:.0f} % of the CPU time in \
+the other system's rounds, which understates its rate. docs/testing/benchmarks.md explains the columns.
 """
 
 
-def markdown(planned: Results, failures: Sequence[str]) -> str:
+def markdown(planned: Results, systems: Mapping[str, System], failures: Sequence[str]) -> str:
     results = {case: samples for case, samples in planned.items() if samples}
-    sections = {"Ratios": table(_ratios((*HEADLINE, *FURTHER), results))}
-    for name, stage in STAGES.items():
-        rows = (_row(case, samples) for case, samples in results.items() if case.stage == name)
-        sections[stage.title] = table(rows)
-    sections["Systems"] = table(
-        {"system": name, "client; a send is acknowledged when": SYSTEMS[name].description}
-        for name in dict.fromkeys(case.system for case in results)
-        if not name.startswith("baseline")
+    sections = {
+        f"{ours} beside {other}": table(_features(results, ours, other)) for ours, other in _pairs(systems)
+    }
+    sections["Idle servers"] = table(_idle(results))
+    sections["Details"] = table(
+        {"load": f"`{case.load}`", "system": case.system, **_details(case, samples, systems[case.system])}
+        for case, samples in results.items()
+        if case.load != "idle"
     )
+
     missing = [f"{' '.join(case)}: not measured" for case in planned if case not in results]
     sections["Failures"] = "".join(f"- {line}\n" for line in (*failures, *missing))
-    parts = (f"### {title}\n\n{text}" for title, text in sections.items() if text)
-    return "\n".join((LEGEND, *parts))
+    return "\n".join((LEGEND, *(f"### {title}\n\n{text}" for title, text in sections.items() if text)))
 
 
-def progress(case: Case, sample: Sample) -> str:
-    cells = _row(case, [sample])
-    names = [name for name in cells if name not in ("load", "system", "range")]
-    return ", ".join(f"{name} {cells[name]}" for name in names if cells[name])
+def progress(case: Case, sample: Sample, system: System) -> str:
+    cells = _details(case, [sample], system)
+    return ", ".join(f"{name} {cell}" for name, cell in cells.items() if cell and name != "range")
 
 
 def table(rows: Iterable[Mapping[str, str]]) -> str:
@@ -50,78 +53,95 @@ def table(rows: Iterable[Mapping[str, str]]) -> str:
     if not (listed := list(rows)):
         return ""
     titles = [title for title in listed[0] if any(row[title] for row in listed)]
-    lines = [titles, ["---"] * len(titles), *([row[title] for title in titles] for row in listed)]
-    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
+    lines = [titles, *([row[title] for title in titles] for row in listed)]
+    head, *body = (f"| {' | '.join(line)} |\n" for line in lines)
+    return "".join((head, "|---" * len(titles), "|\n", *body))
 
 
 def number(value: float) -> str:
     return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
 
 
-def _value(metric: Metric, samples: Sequence[Sample]) -> float:
-    values = [metric(sample) for sample in samples]
-    if metric is metrics.peak_mib:
-        return max(values)
-    # Flushes of the state fall into some rounds only.
-    return mean(values) if metric is metrics.written else median(values)
+def _rounded(value: float) -> str:
+    """Keeps three digits, because rounds differ by more."""
+    return number(float(f"{value:.3g}"))
 
 
-def _compiler_share(samples: Sequence[Sample]) -> float:
-    return median(sample.usage.compiler_share for sample in samples)
+def _median(samples: Sequence[Sample], attribute: str) -> float:
+    return float(median(map(attrgetter(attribute), samples)))
 
 
-def _star(*cases: Sequence[Sample]) -> str:
-    return r"\*" if max(map(_compiler_share, cases)) >= WARM_COMPILER_SHARE else ""
+def _pairs(systems: Mapping[str, System]) -> Iterator[tuple[str, str]]:
+    """Pairs each of our systems with each peer, and with its own baseline."""
+    for ours, system in systems.items():
+        if system.is_ours and not system.is_baseline:
+            others = (name for name in systems if not systems[name].is_ours or name == baseline_name(ours))
+            yield from ((ours, other) for other in others)
 
 
-def _row(case: Case, samples: Sequence[Sample]) -> dict[str, str]:
-    def cell(metric: Metric, applies: bool = True) -> str:
-        value = _value(metric, samples)
-        return number(value) if applies and value else ""
+def _features(results: Results, our_system: str, other_system: str) -> Iterator[Row]:
+    """These rows are the table of docs/performance.md."""
+    for name, load in LOADS.items():
+        ours = results.get(Case(our_system, name))
+        theirs = results.get(Case(other_system, name))
+        if not ours or not theirs or name.startswith("idle"):
+            continue
 
-    load, heap = LOADS[case.load], samples[-1].heap_mib
-    names = {"load": load.title, "system": case.system}
-    memory = {"peak MiB": cell(metrics.peak_mib) if heap is None else f"heap {heap}"}
-    if load.kind == "idle":
-        return names | {"KiB each": cell(metrics.kib_each)} | memory
-    rates = [metrics.rate(sample) for sample in samples]
-    other = median(sample.usage.other_share for sample in samples)
+        if load.is_paced:
+            speed = _median(theirs, "p50_ms") / _median(ours, "p50_ms")
+        else:
+            speed = _median(ours, "rate") / _median(theirs, "rate")
+        star = r"\*" if _median(theirs, "usage.compiler_share") > WARM_COMPILER_SHARE else ""
+
+        yield {
+            "feature": load.title + star,
+            "load": f"`{name}`",
+            "per second": _rounded(_median(ours, "rate")),
+            "rate ratio": number(speed),
+            "CPU ratio": number(_median(theirs, "server_us") / _median(ours, "server_us")),
+            "servers' CPU, us": _rounded(_median(ours, "server_us")),
+            "client's CPU, us": _rounded(_median(ours, "client_us")),
+            "log entries": f"{median(sample.log_entries / sample.messages for sample in ours):.3f}",
+        }
+
+
+def _idle(results: Results) -> Iterator[Row]:
+    for case, samples in results.items():
+        if case.load == "idle":
+            cores = median(sample.usage.server_cpu / sample.usage.seconds for sample in samples)
+            yield {"system": case.system, "% of a core": number(100 * cores)}
+
+
+def _details(case: Case, samples: Sequence[Sample], system: System) -> Row:
+    load = LOADS[case.load]
+
+    def cell(attribute: str) -> str:
+        value = _median(samples, attribute)
+        return number(value) if value else ""
+
+    def per_body_byte(count: Callable[[Sample], float], *, applies: bool) -> str:
+        # Flushes of the state fall into some rounds only, so this is the mean.
+        value = mean(count(sample) / sample.messages for sample in samples) / load.settings["size"]
+        return number(value) if applies else ""
+
+    rates = [sample.rate for sample in samples]
+    pull_kib = samples[0].usage.leader.memory / samples[0].messages / 1024
+    has_sends = "in_flight" in load.settings and not load.has_backlog
     return {
-        **names,
-        "msg/s": cell(metrics.rate) + _star(samples),
+        "per second": cell("rate"),
         "range": f"{min(rates):,.0f} to {max(rates):,.0f}",
-        "p50 ms": cell(metrics.p50_ms),
-        "p99 ms": cell(metrics.p99_ms),
-        "servers us": cell(metrics.server_us),
-        "leader us": cell(metrics.leader_us),
-        "raft-core %": cell(metrics.core_percent),
-        "in an entry": cell(metrics.per_entry, not load.backlog),
-        "client us": cell(metrics.client_us),
-        "JIT %": f"{100 * _compiler_share(samples):.0f}",
-        "other %": f"{100 * other:.0f}",
-        "written": cell(metrics.written, not load.backlog),
+        "p50 ms": cell("p50_ms"),
+        "p99 ms": cell("p99_ms"),
+        "servers us": cell("server_us"),
+        "leader us": cell("leader_us"),
+        "client us": cell("client_us"),
+        "JIT %": f"{100 * _median(samples, 'usage.compiler_share'):.0f}",
+        "other %": f"{100 * _median(samples, 'usage.other_share'):.0f}",
+        "written": per_body_byte(attrgetter("usage.bytes_per_replica"), applies=has_sends),
         # RocketMQ reads through memory maps, which no counter shows.
-        "read": cell(metrics.read, load.kind.startswith("scan") and heap is None),
-        "from disk": cell(metrics.read_from_disk, load.cold),
-        **memory,
+        "read": per_body_byte(attrgetter("usage.leader.read"), applies=load.has_backlog and system.is_ours),
+        "from disk": per_body_byte(attrgetter("usage.leader.read_from_disk"), applies=load.has_backlog),
+        # A JVM's memory would only reflect its flags.
+        "peak MiB": number(max(sample.peak_mib for sample in samples)) if system.is_ours else "",
+        "KiB each": number(pull_kib) if case.load == "idle-pulls" and system.is_ours else "",
     }
-
-
-def _evaluate(metric: Metric, cases: Sequence[Case], results: Results) -> str:
-    """The value of one case or the ratio of two; empty without results."""
-    if not all(case in results for case in cases):
-        return ""
-    samples = [results[case] for case in cases]
-    value = _value(metric, samples[0]) / (_value(metric, samples[1]) if samples[1:] else 1)
-    is_size = metric in (metrics.peak_mib, metrics.kib_each, metrics.read, metrics.read_from_disk)
-    return number(value) + ("" if is_size else _star(*samples))
-
-
-def _ratios(ratios: Iterable[Ratio], results: Results) -> Iterator[dict[str, str]]:
-    for ratio in ratios:
-        cases = [case for case in (ratio.ours, ratio.reference) if case]
-        ours = _evaluate(ratio.metric, cases, results)
-        older = _evaluate(ratio.metric, [case.on_baseline() for case in cases], results)
-        if ours or older:
-            goal = number(ratio.goal) if ratio.goal else ""
-            yield {"measure": ratio.title, "RaftMQ": ours, "baseline": older, "goal": goal}

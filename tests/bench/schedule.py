@@ -1,173 +1,193 @@
-"""Runs the stages: warm-up, then rounds in which the systems alternate. Idle ones are paused."""
+"""Runs each section of loads: a warm-up, then rounds in which the systems alternate. Idle ones are paused."""
 
 import argparse
 import contextlib
+import itertools
+import math
 import os
 import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+import page_cache
 import report
-from client import Sample
+from client import Command, Driver, Sample
 from cluster import Cluster, Failed
-from contender import Contender
-from loads import LOADS
-from stages import STAGES, SYSTEMS, Case
-from systems import Context, raftmq
+from loads import LOADS, MIB, SECTIONS
+from report import Case
+from systems import Context, System, rocketmq
 from usage import WARM_COMPILER_SHARE, machine_cpu
 
 ERRORS = (Failed, OSError, subprocess.SubprocessError)
 # A case is given up after this many failures.
 MAX_FAILURES = 2
-# Bounds the disk space that the warm-up of one case takes.
-MAX_WARM_SENDS = 1_000_000
-WARM_STEP_SECONDS = 4
-# One case may warm up for this part of the time that --limit has to spare.
-WARM_SHARE = 1 / 3
-# An estimate of the time between two rounds, with their part of a switch of systems.
-ROUND_OVERHEAD_SECONDS = 2
+# Large messages would fill the disk, so their rounds end early.
+MAX_BYTES_PER_SECOND = 64 * MIB
+# These loads warm the common paths of RocketMQ, and write little.
+WARM_UP_LOADS = ("send-100", "send-sync", "tail")
+WARM_UP_STEP_SECONDS = 2
+# Timers that expired during a pause have fired after this time.
+RESUME_SECONDS = 0.3
 # A round begins when the machine uses fewer cores than this, or after that many intervals.
-QUIET_CORES = 0.5
-QUIET_INTERVALS = 8
-QUIET_INTERVAL_SECONDS = 0.1
-# For a second, a broker does not verify again the log entries that a scan has read.
-SCAN_INTERVAL_SECONDS = 1.1
+QUIET_CORES = 0.9
+QUIET_INTERVALS = 6
+QUIET_INTERVAL_SECONDS = 0.05
 
 
 class Run:
-    def __init__(self, args: argparse.Namespace, cases: Sequence[Case]) -> None:
+    def __init__(self, args: argparse.Namespace, systems: Mapping[str, System], cases: Sequence[Case]) -> None:
         self.failures: list[str] = []
         self._args = args
+        self._systems = systems
         self._began = time.monotonic()
         self._results: dict[Case, list[Sample]] = {case: [] for case in cases}
         self._failed = Counter[Case]()
-        self._ended: dict[Case, float] = {}
-        self._running: Contender | None = None
+        self._drivers: dict[str, Driver] = {}
+        # All other systems are paused.
+        self._running: str | None = None
 
     def markdown(self) -> str:
-        return report.markdown(self._results, self.failures)
+        return report.markdown(self._results, self._systems, self.failures)
 
     def run(self) -> None:
-        for stage in STAGES:
-            if cases := [case for case in self._results if case.stage == stage]:
-                with contextlib.ExitStack() as stack:
-                    contenders = self._start(stage, cases, stack)
-                    # Cold loads evict the backlogs of the others.
-                    self._compare([it for it in cases if not LOADS[it.load].cold], contenders)
-                    self._compare([it for it in cases if LOADS[it.load].cold], contenders)
-                self._running = None
+        with contextlib.ExitStack() as stack:
 
-    def _start(
-        self, stage: str, cases: Sequence[Case], stack: contextlib.ExitStack
-    ) -> dict[str, Contender]:
-        def new_cluster(name: str) -> Cluster:
-            return stack.enter_context(contextlib.closing(Cluster(f"{stage}/{name}", args.work)))
+            def new_cluster(name: str) -> Cluster:
+                return stack.enter_context(contextlib.closing(Cluster(name, self._args.work)))
 
-        args, contenders = self._args, {}
-        context = Context(args.binaries, args.binaries, args.work, new_cluster("clients"))
-        for name in dict.fromkeys(case.system for case in cases):
-            servers = args.baseline if name in raftmq.BASELINES.values() else args.binaries
-            cluster = new_cluster(name)
-            try:
-                self._pause()
-                contenders[name] = SYSTEMS[name].start(cluster, replace(context, servers=servers))
-                cluster.until(contenders[name].check_health)
-                self._running = contenders[name]
-                self._log(f"{stage} {name}: replica pids {','.join(map(str, cluster.replicas))}")
-            except ERRORS as error:
-                cluster.stop()
-                self._fail(f"{stage} {name}", error)
-                self._failed.update({case: MAX_FAILURES for case in cases if case.system == name})
-        return contenders
+            context = Context(self._args.binaries, self._args.work, new_cluster("clients"), self._args.clients)
+            for name in self._systems:
+                self._start(name, new_cluster(name), context)
 
-    def _compare(self, cases: Sequence[Case], contenders: dict[str, Contender]) -> None:
-        systems = [case.system for case in cases]
-        cases = sorted(cases, key=lambda case: systems.index(case.system))
-        for case in filter(self._rounds_left, cases):
-            with self._attempt(case):
-                self._warm(case, contenders[case.system])
+            for section in SECTIONS:
+                cases = [case for case in self._results if case.load in section and case.system in self._drivers]
+                self._compare(cases)
+
+    def _start(self, name: str, cluster: Cluster, context: Context) -> None:
+        system = self._systems[name]
+        has_grpc = any(LOADS[case.load].is_grpc for case in self._results)
+        if system.is_baseline:
+            context = replace(context, binaries=self._args.baseline)
+
+        self._pause()
+        try:
+            self._drivers[name] = system.start(cluster, context)
+            self._switch(name)
+            self._log(f"{name}: replica pids {','.join(map(str, cluster.replicas))}")
+
+            if system.is_secure and has_grpc:
+                cluster.until(lambda: self._drivers[name].call({"kind": "check-access"}))
+            if name in rocketmq.SYSTEMS:
+                self._warm_system(name, has_grpc=has_grpc)
+        except ERRORS as error:
+            cluster.stop()
+            self._drivers.pop(name, None)
+            self._running = None
+            self._fail(name, error)
+
+    def _warm_system(self, name: str, *, has_grpc: bool) -> None:
+        deadline = time.monotonic() + self._args.warm
+        for load in itertools.cycle((*WARM_UP_LOADS, "grpc-send") if has_grpc else WARM_UP_LOADS):
+            if time.monotonic() >= deadline:
+                return
+            self._attempt(Case(name, load), WARM_UP_STEP_SECONDS, is_warm_up=True)
+
+    def _compare(self, cases: Sequence[Case]) -> None:
+        for case in self._running_first(cases):
+            self._warm_case(case, cases)
+
         for number in range(self._args.rounds):
-            # Every other round runs backwards, so that drift favours no system.
-            for case in filter(self._rounds_left, cases[::-1] if number % 2 else cases):
-                with self._attempt(case):
-                    self._measure(case, contenders[case.system])
+            # The system that ended a round begins the next, so that drift favours none.
+            for case in self._running_first(cases):
+                # Further idle pulls would reuse the memory of the first.
+                rounds = 1 if case.load == "idle-pulls" else number + 1
+                while len(self._results[case]) < rounds and self._failed[case] < MAX_FAILURES:
+                    if sample := self._attempt(case, self._args.seconds):
+                        self._results[case].append(sample)
+                (self._args.work / "results.md").write_text(self.markdown())
+
+    def _running_first(self, cases: Sequence[Case]) -> list[Case]:
+        return sorted(cases, key=lambda case: (case.system != self._running, case.system))
+
+    def _warm_case(self, case: Case, section: Sequence[Case]) -> None:
+        # RaftMQ has no JIT compiler, and RocketMQ's warm-up also warms the driver that they share.
+        has_rocketmq = any(other.load == case.load and other.system in rocketmq.SYSTEMS for other in section)
+        if case.load.startswith("idle") or (self._systems[case.system].is_ours and has_rocketmq):
+            return
+
+        for _ in range(self._args.warm_rounds):
+            sample = self._attempt(case, self._args.seconds, is_warm_up=True)
+            if sample is None or sample.usage.compiler_share < WARM_COMPILER_SHARE:
+                return
+
+    def _attempt(self, case: Case, seconds: float, *, is_warm_up: bool = False) -> Sample | None:
+        """Runs one round. A failed warm-up is only logged, because a cold JVM may time out."""
+        driver = self._drivers[case.system]
+        command = self._command(case.load, seconds, is_warm_up=is_warm_up)
+
+        def prepare() -> None:
+            if "cold" in command:
+                page_cache.evict(driver.cluster)
+            if not is_warm_up:
+                _await_quiet()
+
+        subject = f"{case.system} {case.load}{', warm-up' if is_warm_up else ''}"
+        try:
+            self._switch(case.system)
+            sample = driver.measure(command, prepare)
+            driver.cluster.restore_leader()
+            driver.call({"kind": "check"})
+        except ERRORS as error:
+            # The next round begins with a health check.
+            self._pause()
+            if is_warm_up:
+                self._log(f"{subject}: {error}")
+            else:
+                self._failed[case] += 1
+                self._fail(subject, error)
+            return None
+
+        self._log(f"{subject}: {report.progress(case, sample, self._systems[case.system])}")
+        return sample
+
+    def _command(self, name: str, seconds: float, *, is_warm_up: bool) -> Command:
+        load = LOADS[name]
+        command = {"kind": load.kind, "topic": f"topic-{name}", "queues": self._args.queues, "seconds": seconds}
+        command |= load.settings
+
+        for count in ("backlog", "most"):
+            if count in command:
+                command[count] = math.ceil(command[count] * self._args.scale)
+        command.setdefault("most", math.ceil(seconds * MAX_BYTES_PER_SECOND / command["size"]))
+
+        if self._args.cold and load.has_backlog and not is_warm_up:
+            command["cold"] = True
+        return command
 
     def _pause(self) -> None:
-        running, self._running = self._running, None
-        if running:
-            running.pause()
+        if self._running:
+            self._drivers[self._running].cluster.pause()
+        self._running = None
 
-    def _switch(self, case: Case, contender: Contender) -> None:
-        if contender is self._running:
-            contender.cluster.until(contender.check_health)
+    def _switch(self, name: str) -> None:
+        """Returns when the system takes sends, under the leader that it had at first."""
+        if name == self._running:
             return
+        driver = self._drivers[name]
+
+        def probe() -> None:
+            driver.cluster.restore_leader()
+            driver.call({"kind": "probe"})
+            driver.cluster.restore_leader()
+
         self._pause()
-        began = time.monotonic()
-        try:
-            contender.resume()
-        except ERRORS:
-            contender.pause()
-            raise
-        self._running = contender
-        self._log(f"{case.stage} {case.system}: resumed in {time.monotonic() - began:.1f} s")
-
-    def _warm(self, case: Case, contender: Contender) -> None:
-        args, load = self._args, LOADS[case.load]
-        if load.cold or load.kind == "idle":
-            return
-        self._switch(case, contender)
-        seconds = min(args.seconds, WARM_STEP_SECONDS)
-        command = contender.prepare(load, seconds, args.backlog)
-        deadline = time.monotonic() + min(args.warm, WARM_SHARE * self._spare_seconds(case.stage))
-        sent = 0
-        while args.warm and sent < MAX_WARM_SENDS:
-            sample = contender.measure(load, command)
-            sent += 0 if load.backlog else sample.messages
-            if sample.usage.compiler_share < WARM_COMPILER_SHARE or time.monotonic() > deadline:
-                self._log(f"{' '.join(case)}: warmed up, JIT {sample.usage.compiler_share:.0%}")
-                return
-            command = contender.prepare(load, seconds, args.backlog)
-
-    def _measure(self, case: Case, contender: Contender) -> None:
-        self._switch(case, contender)
-        load = LOADS[case.load]
-        command = contender.prepare(load, self._args.seconds, self._args.backlog)
-        if load.kind.startswith("scan"):
-            same_log = (at for it, at in self._ended.items() if it[:2] == case[:2])
-            time.sleep(max(max(same_log, default=0) + SCAN_INTERVAL_SECONDS - time.monotonic(), 0))
-        _await_quiet()
-        sample = contender.measure(load, command)
-        self._results[case].append(sample)
-        self._log(f"{' '.join(case)}: {report.progress(case, sample)}")
-
-    def _rounds_left(self, case: Case) -> int:
-        # Idle pulls would reuse the memory of an earlier round.
-        rounds: int = 1 if case.load == "idle" else self._args.rounds
-        left = rounds - len(self._results[case])
-        return left if self._failed[case] < MAX_FAILURES else 0
-
-    def _spare_seconds(self, stage: str) -> float:
-        """Until --limit, less the rounds that remain and the reserves of later stages."""
-        left = list(filter(self._rounds_left, self._results))
-        new = [case for case in left if case not in self._ended]
-        rounds = sum(map(self._rounds_left, left)) + len(new)
-        needed = rounds * (self._args.seconds + ROUND_OVERHEAD_SECONDS)
-        later = {case.stage for case in new} - {stage}
-        needed += sum(STAGES[name].reserve_seconds for name in later)
-        return float(self._began + self._args.limit - time.monotonic() - needed)
-
-    @contextlib.contextmanager
-    def _attempt(self, case: Case) -> Iterator[None]:
-        try:
-            yield
-        except ERRORS as error:
-            self._failed[case] += 1
-            self._fail(" ".join(case), error)
-        self._ended[case] = time.monotonic()
-        (self._args.work / "results.md").write_text(self.markdown())
+        self._running = name
+        driver.cluster.resume()
+        time.sleep(RESUME_SECONDS)
+        driver.cluster.until(probe)
 
     def _fail(self, subject: str, error: Exception) -> None:
         self.failures.append(f"{subject}: {' '.join(str(error).split())}")

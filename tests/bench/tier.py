@@ -12,7 +12,7 @@ from pathlib import Path
 import isolation
 import report
 from schedule import ERRORS
-from systems import install_java_clients
+from systems import install_driver
 from tiering import cleanup, history, replay, sends, store
 from tiering.scenario import Row, Setup
 
@@ -48,7 +48,7 @@ def arguments() -> argparse.Namespace:
 def main() -> int:
     args = arguments()
     if not args.isolated:
-        install_java_clients(args.work)
+        install_driver(args.work)
         isolation.enter()
     isolation.set_up(args.limit)
     store.set_environment()

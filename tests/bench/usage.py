@@ -1,6 +1,7 @@
 """CPU time, memory and I/O of the servers and the client, from the kernel's counters."""
 
 import contextlib
+import functools
 import os
 import re
 import threading
@@ -16,6 +17,9 @@ from cluster import Cluster
 MEMORY_INTERVAL_SECONDS = 0.05
 # A load is warm when JIT compilers take less than this part of its CPU time.
 WARM_COMPILER_SHARE = 0.1
+COMPILER_THREAD = "CompilerThre"
+# After transactions, this thread of RocketMQ's master can spin. Its time does not count.
+SPINNING_THREAD = "TransactionalOp"
 
 
 class Counters(NamedTuple):
@@ -24,8 +28,6 @@ class Counters(NamedTuple):
     # Without the JIT compilers.
     cpu: float
     compiler_cpu: float = 0
-    # Of a broker's raft-core thread; part of `cpu`.
-    core_cpu: float = 0
     # By system calls, not through memory maps.
     read: float = 0
     read_from_disk: float = 0
@@ -72,10 +74,9 @@ class Usage:
 
 class Snapshot:
     def __init__(self, cluster: Cluster, client: int | None) -> None:
-        """Without a pid, the client is the child processes that have ended."""
         self._replicas = cluster.replicas
         self.servers = {pid: _counters(pid) for pid in cluster.servers}
-        self._client = _counters(client) if client else Counters(sum(os.times()[2:4]))
+        self._client = _counters(client) if client else Counters(0)
         self._machine = machine_cpu()
         self._time = time.monotonic()
 
@@ -122,40 +123,44 @@ def memory_samples(cluster: Cluster) -> Iterator[list[float]]:
         thread.join()
 
 
-def heap_mib(cluster: Cluster) -> int | None:
-    """The largest heap in use after a collection so far, if the replicas are JVMs."""
-    logs = "".join(log.read_text() for log in cluster.logs.glob("node*.gc"))
-    sizes = re.findall(r"Pause (?:Young|Full).*->(\d+)M", logs)
-    return max(map(int, sizes), default=0) if logs else None
-
-
 def machine_cpu() -> float:
     user, nice, system = map(int, Path("/proc/stat").read_text().split()[1:4])
     return (user + nice + system) / os.sysconf("SC_CLK_TCK")
 
 
+@functools.cache
+def threads(pid: int, name: str) -> list[int]:
+    """Finds threads that begin with their process, and never end."""
+    found = []
+    for thread in os.listdir(f"/proc/{pid}/task"):
+        with contextlib.suppress(OSError):
+            if name in _read(pid, f"task/{thread}/comm"):
+                found.append(int(thread))
+    return found
+
+
 def _counters(pid: int) -> Counters:
     # The clock id that clock_getcpuclockid(3) returns. /proc counts in ticks of 10 ms.
-    cpu = time.clock_gettime(~pid << 3 | 2)
-    io = _fields(pid, "io", "rchar", "read_bytes", "write_bytes")
-    compiler = sum(_thread_cpu(pid, "java", "CompilerThre"))
-    # Later threads of this name are the blocking pool of its runtime.
-    core = next(_thread_cpu(pid, "broker", "raft-core"), 0.0)
-    return Counters(cpu - compiler, compiler, core, *io)._replace(memory=_memory(pid))
+    cpu = time.clock_gettime(~pid << 3 | 2) + _children_cpu(pid) - _thread_cpu(pid, SPINNING_THREAD)
+    compiler = _thread_cpu(pid, COMPILER_THREAD)
+
+    read, read_from_disk, written = _fields(pid, "io", "rchar", "read_bytes", "write_bytes")
+    return Counters(cpu - compiler, compiler, read, read_from_disk, written, _memory(pid))
 
 
 def _memory(pid: int) -> int:
     return 1024 * _fields(pid, "status", "RssAnon")[0]
 
 
-def _thread_cpu(pid: int, binary: str, thread_name: str) -> Iterator[float]:
-    if _read(pid, "comm") != f"{binary}\n":
-        return
-    # They are among a process's first threads.
-    for thread in os.listdir(f"/proc/{pid}/task")[:64]:
-        with contextlib.suppress(OSError):
-            if thread_name in _read(pid, f"task/{thread}/comm"):
-                yield int(_read(pid, f"task/{thread}/schedstat").split()[0]) / 1e9
+def _children_cpu(pid: int) -> float:
+    """Counts the child processes that have ended, such as a driver's mqadmin."""
+    user, system = _read(pid, "stat").rpartition(")")[2].split()[13:15]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+
+def _thread_cpu(pid: int, name: str) -> float:
+    nanoseconds = (_read(pid, f"task/{thread}/schedstat").split()[0] for thread in threads(pid, name))
+    return sum(map(int, nanoseconds)) / 1e9
 
 
 def _read(pid: int, name: str) -> str:

@@ -7,8 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cluster import HOST, NAME_SERVER, REPLICAS, Cluster, Failed
-from systems.rocketmq import Launcher
-from systems.rocketmq_proxy import GRPC, MAIN, REMOTING, STARTED
+from systems.rocketmq import GRPC, PROXY_MAIN, PROXY_STARTED, REMOTING, Launcher
 
 from ..drivers import SMALL_JVM, Addresses, Drivers
 from ..script import Library, Topic
@@ -55,8 +54,8 @@ class RocketMq(Servers):
 
         cluster = self.groups[FIRST]
         arguments = ["-pm", "cluster", "-pc", _proxy_file(cluster)]
-        cluster.start_server("proxy", self._launchers[FIRST].command("proxy", MAIN, arguments, SMALL_JVM))
-        cluster.await_line("proxy", STARTED)
+        cluster.start_server("proxy", self._launchers[FIRST].command("proxy", PROXY_MAIN, arguments, SMALL_JVM))
+        cluster.await_line("proxy", PROXY_STARTED)
 
     def add_broker_group(self) -> None:
         self.replicas[FURTHER] = [0]

@@ -1,13 +1,12 @@
-"""Apache Kafka in KRaft mode: without fsync, and with an fsync for each write."""
+"""Apache Kafka in KRaft mode, with an fsync for each write."""
 
-import functools
-import subprocess
 from pathlib import Path
 
 import install
+from client import Driver, run_tool
 from cluster import REPLICAS, Cluster
 
-from . import PEER_LOADS, Contender, Context, System, install_java_clients
+from . import Context, System
 
 CONTROLLER = 1
 DAY_MS = 86_400_000
@@ -20,19 +19,18 @@ JVM_FLAGS = (
 
 def _install(work: Path) -> None:
     install.build("kafka", work)
-    install_java_clients(work)
 
 
-def _start(cluster: Cluster, context: Context, *, fsync: bool) -> Contender:
-    flush = {"log.flush.interval.messages": 1} if fsync else {}
+def _start(cluster: Cluster, context: Context) -> Driver:
     for node in REPLICAS:
         name = f"node{node}"
         java = cluster.java(name, install.class_path("kafka", context.work))
-        file = cluster.properties(f"{name}.properties", {**_broker(cluster, node), **flush})
-        storage = [*java, "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", file]
-        subprocess.run([str(word) for word in storage], check=True, capture_output=True)
+        file = cluster.properties(f"{name}.properties", _broker(cluster, node))
+        run_tool(cluster, *java, "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", file)
         cluster.start_replica(name, [*java, *JVM_FLAGS.split(), "kafka.Kafka", file])
-    return context.java(cluster, ",".join(map(cluster.address, REPLICAS)), "KafkaLoop")
+
+    servers = ",".join(map(cluster.address, REPLICAS))
+    return Driver(cluster, context.jvm(), {"library": "kafka", "servers": servers})
 
 
 def _broker(cluster: Cluster, node: int) -> dict[str, object]:
@@ -46,6 +44,7 @@ def _broker(cluster: Cluster, node: int) -> dict[str, object]:
         "listeners": f"PLAINTEXT://{client},CONTROLLER://{controller}",
         "controller.listener.names": "CONTROLLER",
         "min.insync.replicas": 2,
+        "log.flush.interval.messages": 1,
         "auto.create.topics.enable": "false",
         # A pause must not look like a failure.
         "broker.session.timeout.ms": DAY_MS,
@@ -53,22 +52,8 @@ def _broker(cluster: Cluster, node: int) -> dict[str, object]:
         "connections.max.idle.ms": DAY_MS,
         # These only shorten the waits between loads.
         "offsets.topic.num.partitions": 3,
-        "share.coordinator.state.topic.num.partitions": 8,
         "group.initial.rebalance.delay.ms": 0,
-        "group.share.heartbeat.interval.ms": 500,
-        "group.share.min.heartbeat.interval.ms": 500,
     }
 
 
-SYSTEMS = {
-    name: System(
-        f"Kafka's Java client; all three replicas have {stored}",
-        (*PEER_LOADS, "single-queue"),
-        functools.partial(_start, fsync=fsync),
-        _install,
-    )
-    for name, fsync, stored in (
-        ("kafka-fsync", True, "fsynced the partition's own file"),
-        ("kafka", False, "it in the page cache"),
-    )
-}
+SYSTEMS = {"kafka": System(_start, ("send-1k", "send-100", "drain-batched"), _install)}

@@ -1,31 +1,30 @@
 """Apache RocketMQ in controller mode with SYNC_FLUSH, the controller inside the NameServer."""
 
-import functools
 import json
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import install
+import usage
+from client import Driver
 from cluster import HOST, NAME_SERVER, REPLICAS, Cluster
+from loads import LOADS, MIB
 from security import OPERATOR, OPERATOR_SECRET, SecurityFiles
 
-from . import (
-    BINARY,
-    CLASSIC,
-    FRAMES,
-    SHIPPED,
-    SHIPPED_LOADS,
-    Contender,
-    Context,
-    Remoting,
-    System,
-    connect_securely,
-    install_java_clients,
-)
+from . import SECURE_LOADS, Context, System
 
+# In addresses, the uses of a server's further ports. The last two are a proxy's.
 CONTROLLER = 1
 REPLICATION = 1
+GRPC = 3
+REMOTING = 4
+BROKER_MAIN = "broker.BrokerStartup"
+BOOTED = "boot success"
+PROXY_MAIN = "proxy.ProxyStartup"
+PROXY_STARTED = "startup successfully"
+LOWEST_PRIORITY = 19
 NAME_SERVER_JVM = ("-Xmx256m", "-XX:TieredStopAtLevel=1")
 SERVER_JVM = ("-Xms1g", "-Xmx2g", "-XX:+UseG1GC")
 DAY_SECONDS = 86_400
@@ -44,7 +43,12 @@ TIMEOUTS = {
     "syncBrokerMetadataPeriod": 1000 * DAY_SECONDS,
     "syncControllerMetadataPeriod": 1000 * DAY_SECONDS,
 }
-DURABILITY = "the master has fsynced, and one slave has it in memory"
+BENCHMARK_SETTINGS = {
+    "enablePropertyFilter": "true",
+    "mappedFileSizeCommitLog": 128 * MIB,
+    "mappedFileSizeConsumeQueue": 600_000,
+    "diskMaxUsedSpaceRatio": 95,
+}
 ACL = {
     "authenticationEnabled": "true",
     "authorizationEnabled": "true",
@@ -59,11 +63,13 @@ ACL = {
         {"accessKey": OPERATOR, "secretKey": OPERATOR_SECRET}
     ),
 }
-
-
-def install_with_clients(work: Path) -> None:
-    install.build("rocketmq", work)
-    install_java_clients(work)
+# A proxy reads users and policies from a broker, and caches them.
+PROXY_ACL = {
+    "authenticationEnabled": True,
+    "authorizationEnabled": True,
+    "authenticationMetadataProvider": "org.apache.rocketmq.proxy.auth.ProxyAuthenticationMetadataProvider",
+    "authorizationMetadataProvider": "org.apache.rocketmq.proxy.auth.ProxyAuthorizationMetadataProvider",
+}
 
 
 @dataclass(frozen=True)
@@ -82,16 +88,16 @@ class Launcher:
         file = self._file("namesrv", _name_server(self.cluster))
         command = self.command("namesrv", "namesrv.NamesrvStartup", ["-c", file], NAME_SERVER_JVM)
         self.cluster.start_server("namesrv", command)
-        self.cluster.await_line("namesrv", "boot success")
+        self.cluster.await_line("namesrv", BOOTED)
 
-    def start_brokers(self, settings: Mapping[str, str]) -> None:
-        for node in REPLICAS:
+    def start_brokers(self, settings: Mapping[str, object], nodes: Sequence[int] = REPLICAS) -> None:
+        for node in nodes:
             name = f"node{node}"
             arguments = ["-c", self.broker_file(node, settings)]
-            self.cluster.start_replica(name, self.command(name, "broker.BrokerStartup", arguments))
+            self.cluster.start_replica(name, self.command(name, BROKER_MAIN, arguments))
 
-        for node in REPLICAS:
-            self.cluster.await_line(f"node{node}", "boot success")
+        for node in nodes:
+            self.cluster.await_line(f"node{node}", BOOTED)
 
     def command(
         self, name: str, main: str, arguments: Sequence[object], flags: Sequence[str] = SERVER_JVM
@@ -101,7 +107,7 @@ class Launcher:
         main_class = f"org.apache.rocketmq.{main}"
         return ["env", home, *java, *self.properties, *flags, main_class, *arguments]
 
-    def broker_file(self, node: int, settings: Mapping[str, str]) -> Path:
+    def broker_file(self, node: int, settings: Mapping[str, object]) -> Path:
         return self._file(f"node{node}", {**_broker(self.cluster, node), **settings})
 
     def _file(self, name: str, settings: Mapping[str, object]) -> Path:
@@ -109,28 +115,80 @@ class Launcher:
         return self.cluster.properties(f"{name}.conf", all_settings)
 
 
-def tls_properties(files: SecurityFiles) -> list[str]:
-    """Only clients use TLS: RocketMQ cannot encrypt its replication."""
-    return [
-        "-Dtls.test.mode.enable=false",
-        f"-Dtls.server.certPath={files.certificate}",
-        f"-Dtls.server.keyPath={files.key}",
-    ]
+def _install(work: Path) -> None:
+    install.build("rocketmq", work)
 
 
-def _start(client: Remoting, cluster: Cluster, context: Context) -> Contender:
-    launcher = Launcher(cluster, context.work, [client.encoding_flag])
+def _start_name_server(cluster: Cluster, context: Context, files: SecurityFiles | None) -> Launcher:
+    # Only clients use TLS, because RocketMQ cannot encrypt its replication.
+    properties = []
+    if files:
+        properties = [
+            "-Dtls.test.mode.enable=false",
+            f"-Dtls.server.certPath={files.certificate}",
+            f"-Dtls.server.keyPath={files.key}",
+        ]
+
+    launcher = Launcher(cluster, context.work, properties)
     launcher.start_name_server()
-    launcher.start_brokers({})
-    return client.connect(cluster, context)
+    return launcher
 
 
-def _start_secure(cluster: Cluster, context: Context) -> Contender:
+def _local_mode(cluster: Cluster, context: Context, files: SecurityFiles | None = None) -> Driver:
+    """The proxy runs inside the master, which is the first broker to start."""
+    master, *slaves = REPLICAS
+    name = f"node{master}"
+    settings = {**BENCHMARK_SETTINGS, **(ACL if files else {})}
+    launcher = _start_name_server(cluster, context, files)
+
+    broker_file = launcher.broker_file(master, settings)
+    arguments = ["-pm", "local", "-pc", _proxy_file(cluster, master, files), "-bc", broker_file]
+    cluster.start_replica(name, launcher.command(name, PROXY_MAIN, arguments))
+    cluster.await_line(name, PROXY_STARTED)
+    launcher.start_brokers(settings, slaves)
+
+    _demote_spinners(cluster)
+    return context.connect(cluster, grpc=[cluster.address(master, GRPC)], is_secure=files is not None)
+
+
+def _secure(cluster: Cluster, context: Context) -> Driver:
+    return _local_mode(cluster, context, SecurityFiles.create(cluster, context.binaries))
+
+
+def _cluster_mode(cluster: Cluster, context: Context) -> Driver:
     files = SecurityFiles.create(cluster, context.binaries)
-    launcher = Launcher(cluster, context.work, [CLASSIC.encoding_flag, *tls_properties(files)])
-    launcher.start_name_server()
-    launcher.start_brokers(ACL)
-    return connect_securely(cluster, context, *(NAME_SERVER for _ in REPLICAS))
+    launcher = _start_name_server(cluster, context, files)
+
+    # The brokers only store the users, so that no request pays for two checks.
+    unchecked = {"authenticationEnabled": "false", "authorizationEnabled": "false"}
+    launcher.start_brokers({**BENCHMARK_SETTINGS, **ACL, **unchecked})
+
+    arguments = ["-pm", "cluster", "-pc", _proxy_file(cluster, NAME_SERVER, files)]
+    cluster.start_server("proxy", launcher.command("proxy", PROXY_MAIN, arguments))
+    cluster.await_line("proxy", PROXY_STARTED)
+
+    _demote_spinners(cluster)
+    return context.connect(cluster, grpc=[cluster.address(NAME_SERVER, GRPC)], is_secure=True)
+
+
+def _demote_spinners(cluster: Cluster) -> None:
+    for pid in cluster.replicas:
+        for thread in usage.threads(pid, usage.SPINNING_THREAD):
+            os.setpriority(os.PRIO_PROCESS, thread, LOWEST_PRIORITY)
+
+
+def _proxy_file(cluster: Cluster, node: int, files: SecurityFiles | None) -> Path:
+    settings: dict[str, object] = {
+        "namesrvAddr": cluster.address(NAME_SERVER),
+        "localServeAddr": HOST,
+        "remotingAccessAddr": HOST,
+        "grpcServerPort": cluster.port(node, GRPC),
+        "remotingListenPort": cluster.port(node, REMOTING),
+    }
+    if files:
+        tls = {"tlsTestModeEnable": False, "tlsCertPath": str(files.certificate), "tlsKeyPath": str(files.key)}
+        settings |= tls | PROXY_ACL
+    return cluster.file("proxy.json", json.dumps(settings))
 
 
 def _name_server(cluster: Cluster) -> dict[str, object]:
@@ -164,27 +222,14 @@ def _broker(cluster: Cluster, node: int) -> dict[str, object]:
         # Queue sends instead of refusing them after 200 ms.
         "waitTimeMillsInSendQueue": 5000,
         "osPageCacheBusyTimeOutMills": 5000,
-        # Serve pulls of more than 32 messages.
-        "maxTransferCountOnMessageInMemory": 256,
-        "maxTransferBytesOnMessageInMemory": 1 << 20,
         # Otherwise a backlog that is followed by other loads' data is served 8 at a time.
         "accessMessageInMemoryMaxRatio": 100,
     }
 
 
+_GRPC_LOADS = [name for name, load in LOADS.items() if load.is_grpc]
 SYSTEMS = {
-    name: System(
-        f"{client.title}; {DURABILITY}",
-        client.loads,
-        functools.partial(_start, client),
-        install_with_clients,
-    )
-    for name, client in (
-        ("rocketmq", CLASSIC),
-        ("rocketmq-binary", BINARY),
-        ("rocketmq-frames", FRAMES),
-    )
+    "rocketmq": System(_local_mode, LOADS, _install),
+    "rocketmq-secure": System(_secure, SECURE_LOADS, _install, is_secure=True),
+    "rocketmq-proxy": System(_cluster_mode, _GRPC_LOADS, _install, is_secure=True),
 }
-SYSTEMS["rocketmq-secure"] = System(
-    f"{SHIPPED}; {DURABILITY}", SHIPPED_LOADS, _start_secure, install_with_clients
-)

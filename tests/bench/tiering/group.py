@@ -5,12 +5,13 @@ import re
 from typing import Any
 from urllib.request import urlopen
 
-from client import Client, Command, MqBench, Sample, run_tool
+from client import Sample, run_tool
 from cluster import NAME_SERVER, Cluster, Failed
-from contender import UNLIMITED
-from loads import BATCH, BODY_BYTES, LOADS
-from systems import CLASSIC, FRAMES, Context, raftmq
+from loads import ASYNC, KIB
+from systems import Context, raftmq
 
+BODY_BYTES = KIB
+BATCHES = {"how": "batches", "batch": 64, "in_flight": 32}
 BROKER = ("-b", "broker-a")
 FILL_TIMEOUT_SECONDS = 300
 HTTP_TIMEOUT_SECONDS = 10
@@ -21,8 +22,8 @@ class Group:
         raftmq.start_servers(cluster, context, *(f"--set={it}" for it in settings))
         self.cluster, self.context = cluster, context
         self.acknowledged = 0
-        self._classic = CLASSIC.connect(cluster, context).client
-        cluster.until(self._classic.check_health)
+        self.driver = context.connect(cluster)
+        cluster.until(lambda: self.driver.call({"kind": "check"}))
 
     def admin(self, *words: object) -> Any:
         mqadmin = [self.context.binaries / "mqadmin", "-n", self.cluster.address(NAME_SERVER)]
@@ -53,21 +54,36 @@ class Group:
 
     def fill(self, topic: str, messages: int, body_bytes: int = BODY_BYTES) -> int:
         """Returns the number sent, which is rounded up to whole batches."""
-        shape = (body_bytes, BATCH.batch, BATCH.in_flight, FILL_TIMEOUT_SECONDS)
-        return self._send(self._classic, Command("produce", topic, *shape, messages)).messages
+        return self._send(topic, FILL_TIMEOUT_SECONDS, **BATCHES, size=body_bytes, most=messages).messages
 
     def fill_interleaved(self, topic: str, topics: int, each: int) -> None:
         """Sends to TOPIC, TOPIC-1 and so on in turn."""
-        shape = (BODY_BYTES, 1, LOADS["single"].in_flight, FILL_TIMEOUT_SECONDS)
-        command = Command("fill-topics", topic, *shape, each * topics, topics)
-        self._send(FRAMES.connect(self.cluster, self.context).client, command)
+        self._send(topic, FILL_TIMEOUT_SECONDS, **ASYNC, topics=topics, most=each * topics)
 
-    def send(self, topic: str, seconds: float, rate: int | None = None) -> Sample:
-        """Async sends of the classic client, or with `rate` an open loop of mqbench."""
-        address = self.cluster.address(self.leader())
-        paced = MqBench(self.cluster, self.context.binaries, lambda: address, rate)
-        shape = (BODY_BYTES, 1, LOADS["single"].in_flight, seconds, UNLIMITED)
-        return self._send(paced if rate else self._classic, Command("produce", topic, *shape))
+    def send(self, topic: str, seconds: float) -> Sample:
+        return self._send(topic, seconds, **ASYNC)
+
+    def paced_p99_ms(self, topic: str, seconds: float, rate: int) -> float:
+        """Runs an open loop of mqbench, because the driver may be busy with a replay."""
+        flags = {
+            "endpoint": self.cluster.address(self.leader()),
+            "topic": topic,
+            "size": BODY_BYTES,
+            "rate": rate,
+            "in-flight": ASYNC["in_flight"],
+            "duration": f"{seconds * 1000:.0f}ms",
+            # Sends of a warm-up would not be counted.
+            "warm-up": "0s",
+        }
+        words = [self.context.binaries / "mqbench", "--json", "produce"]
+        words += [f"--{flag}={value}" for flag, value in flags.items()]
+        result = json.loads(run_tool(self.cluster, *words, seconds=seconds))["figures"][0]
+        if any(result["failures"].values()) or not result["latency"]:
+            raise Failed(f"sends failed: {result['failures']}")
+
+        # This includes the sends that were due in the measured time, and ended after it.
+        self.acknowledged += result["latency"]["samples"]
+        return float(result["latency"]["p99_ms"])
 
     def await_offload(self) -> None:
         """Until only the store holds messages, and exactly as many as were acknowledged."""
@@ -80,7 +96,7 @@ class Group:
 
         self.cluster.until(offloaded)
 
-    def _send(self, client: Client, command: Command) -> Sample:
-        sample = client.measure(command)
+    def _send(self, topic: str, seconds: float, **settings: object) -> Sample:
+        sample = self.driver.measure({"kind": "send", "topic": topic, "seconds": seconds, "random": True, **settings})
         self.acknowledged += sample.messages
         return sample

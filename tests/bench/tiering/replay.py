@@ -2,17 +2,13 @@
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import astuple
 from statistics import median
 from typing import NamedTuple
 
-from client import Command
-from cluster import NAME_SERVER, REPLICAS, Failed
-from loads import BODY_BYTES
-from systems import CLASSIC
+from cluster import REPLICAS, Failed
 from usage import Snapshot
 
-from .group import Group
+from .group import BODY_BYTES, Group
 from .scenario import Row, Setup, row
 
 TOPICS = 100
@@ -88,7 +84,7 @@ def _compare(tiered: Group, local: Group, messages: int) -> Iterator[Row]:
 
 def _latencies(setup: Setup, tiered: Group, local: Group, messages: int) -> Iterator[Row]:
     def p99(group: Group) -> float:
-        return group.send(LIVE, setup.seconds, SENDS_PER_SECOND).p99_ms
+        return group.paced_p99_ms(LIVE, setup.seconds, SENDS_PER_SECOND)
 
     with ThreadPoolExecutor() as background:
 
@@ -112,12 +108,10 @@ def _latencies(setup: Setup, tiered: Group, local: Group, messages: int) -> Iter
 
 def _replay(group: Group, topic: str, messages: int) -> Replay:
     """A new default push consumer reads the topic. Both it and the leader count the messages."""
-    cluster, jvm = group.cluster, group.context.jvm(CLASSIC.main, CLASSIC.encoding_flag)
-    command = Command("pull-default", topic, BODY_BYTES, 1, 1, TIMEOUT_SECONDS, messages)
-    words = [cluster.address(NAME_SERVER), *astuple(command)]
+    command = {"kind": "replay", "topic": topic, "seconds": TIMEOUT_SECONDS, "most": messages}
     delivered, fetched = group.metric(DELIVERED), group.metric(FETCHED)
-    start = Snapshot(cluster, None)
-    result, (first, _) = jvm.call(cluster, words, TIMEOUT_SECONDS)
+    start = Snapshot(group.cluster, None)
+    result, (first, _), _ = group.driver.call(command)
     delivered, fetched = group.metric(DELIVERED) - delivered, group.metric(FETCHED) - fetched
     if result["seconds"] >= TIMEOUT_SECONDS:
         raise Failed(f"the consumer did not receive all {messages} messages of {topic}")

@@ -5,7 +5,7 @@ from contextlib import ExitStack, closing
 
 import report
 from cluster import Cluster
-from systems import RELAY, Context
+from systems import Context
 
 from . import store
 from .group import Group
@@ -13,6 +13,8 @@ from .relay import Relay
 
 Row = dict[str, str]
 ROUNDS = range(3)
+# In addresses, the use of the relay's port.
+RELAY = 5
 
 
 class Setup:
@@ -25,7 +27,7 @@ class Setup:
         minio = self._cluster("minio")
         self.store = store.Store(minio, args.minio)
         self.relay = stack.enter_context(closing(Relay(minio.port(0, RELAY), minio.port(0))))
-        self._context = Context(args.binaries, args.binaries, args.work, self._cluster("clients"))
+        self._context = Context(args.binaries, args.work, self._cluster("clients"))
 
     def scaled(self, count: int) -> int:
         return int(count * self._args.scale)

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from statistics import median
 from typing import NamedTuple
 
-import metrics
 from usage import Snapshot
 
 from .group import Group
@@ -33,7 +32,7 @@ def run(setup: Setup) -> Iterator[Row]:
             group.await_offload()
         used = (Snapshot(it, None).since(then) for it, then in before.items())
         brokers, minio = (1e6 * it.server_cpu / sample.messages for it in used)
-        return Round(metrics.rate(sample), brokers, minio, time.monotonic() - ended)
+        return Round(sample.rate, brokers, minio, time.monotonic() - ended)
 
     rounds: dict[Group, list[Round]] = {tiered: [], local: []}
     for group in rounds:

@@ -1,24 +1,63 @@
-import java.util.Random;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
 
-/** `KIND TOPIC SIZE BATCH IN_FLIGHT SECONDS MOST [SPREAD]`, as tests/bench/client.py writes it. */
-record Command(
-    String kind, String topic, byte[] body, int batch, int inFlight, double seconds, long most, int spread) {
-
-  static Command parse(String[] words) {
-    var body = new byte[Integer.parseInt(words[2])];
-    new Random().nextBytes(body);
-    return new Command(
-        words[0], words[1], body, Integer.parseInt(words[3]), Integer.parseInt(words[4]),
-        Double.parseDouble(words[5]), Long.parseLong(words[6]),
-        words.length > 7 ? Integer.parseInt(words[7]) : 0);
+/** The settings of one round. tests/bench/loads.py explains them. */
+record Command(Map<String, String> settings) {
+  /** Parses `KEY=VALUE` words, which are separated by tabs. */
+  static Command parse(String line) {
+    var settings = new HashMap<String, String>();
+    for (String word : line.split("\t")) {
+      String[] parts = word.split("=", 2);
+      settings.put(parts[0], parts[1]);
+    }
+    return new Command(settings);
   }
 
-  /** Whether the consumer acknowledges each message, instead of committing offsets. */
-  boolean acknowledges() {
-    return !kind.startsWith("pull");
+  boolean has(String key) {
+    return settings.containsKey(key);
   }
 
-  long millis() {
-    return (long) (seconds * 1000);
+  String text(String key) {
+    if (!has(key)) {
+      throw new IllegalArgumentException("the command lacks " + key);
+    }
+    return settings.get(key);
+  }
+
+  String text(String key, String absent) {
+    return settings.getOrDefault(key, absent);
+  }
+
+  int number(String key) {
+    return Integer.parseInt(text(key));
+  }
+
+  int number(String key, int absent) {
+    return has(key) ? number(key) : absent;
+  }
+
+  List<String> list(String key) {
+    return List.of(text(key).split(","));
+  }
+
+  String kind() {
+    return text("kind");
+  }
+
+  String topic() {
+    return text("topic");
+  }
+
+  int queues() {
+    return number("queues", 8);
+  }
+
+  double seconds() {
+    return Double.parseDouble(text("seconds"));
+  }
+
+  int most() {
+    return number("most", Integer.MAX_VALUE);
   }
 }

@@ -112,8 +112,8 @@ final class ConsumerProcess extends FrameClient {
   }
 
   private void addQueues(int index) {
-    int id = queues.size() - index * Loop.QUEUES;
-    if (id >= Loop.QUEUES) {
+    int id = queues.size() - index * Company.QUEUES;
+    if (id >= Company.QUEUES) {
       rebalance(index + 1);
       return;
     }

@@ -84,11 +84,11 @@ final class FrameConnection extends SimpleChannelInboundHandler<RemotingCommand>
   }
 
   /** A long poll that also commits its offset, as a push consumer's does. */
-  CompletableFuture<RemotingCommand> pull(String topic, int queue, String tag, long offset) {
+  CompletableFuture<RemotingCommand> pull(String topic, int queue, long offset) {
     var header = pullHeader(group, topic, queue, offset);
     header.setSysFlag(PullSysFlag.buildSysFlag(offset > 0, true, true, false));
     header.setSuspendTimeoutMillis(SUSPEND_MS);
-    header.setSubscription(tag);
+    header.setSubscription("*");
     header.setSubVersion(0L);
     return call(RequestCode.PULL_MESSAGE, header, null);
   }

@@ -8,6 +8,7 @@ import apache.rocketmq.v2.Resource;
 import apache.rocketmq.v2.SendMessageRequest;
 import apache.rocketmq.v2.Status;
 import java.time.Duration;
+import java.util.Set;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.ForkJoinPool;
 import org.apache.rocketmq.client.apis.ClientConfiguration;
@@ -34,16 +35,21 @@ final class GrpcAccessCheck {
 
   private GrpcAccessCheck() {}
 
-  static void prepare(RemotingAdmin admin) throws Exception {
+  static void run(Round round) throws Exception {
+    var admin = RemotingAdmin.of(round);
     for (Target target : new Target[] {PERMITTED, FORBIDDEN}) {
-      admin.createTypedTopic(target.topic(), 1, TopicMessageType.NORMAL);
+      admin.ensureTopic(target.topic(), 1, TopicMessageType.NORMAL);
       admin.createGroup(target.group(), false);
+    }
+
+    for (String accessPoint : Set.copyOf(round.command.list("grpc"))) {
+      check(accessPoint);
     }
   }
 
-  static void run(String accessPoint) throws Exception {
-    var user = Users.grpc(accessPoint, Users.LOAD_USER, Users.LOAD_SECRET);
-    var wrongSecret = Users.grpc(accessPoint, Users.LOAD_USER, "a-wrong-secret");
+  private static void check(String accessPoint) throws Exception {
+    var user = Users.grpcLoad(accessPoint);
+    var wrongSecret = Users.grpc(accessPoint, "a-wrong-secret");
     var anonymous = ClientConfiguration.newBuilder().setEndpoints(accessPoint).build();
     var forbiddenTopic = new Target(FORBIDDEN.topic(), PERMITTED.group());
     var forbiddenGroup = new Target(PERMITTED.topic(), FORBIDDEN.group());

@@ -1,27 +1,19 @@
 import java.util.stream.LongStream;
 
-/** The latencies of all sends of one round. */
+/** The latencies of all operations of one round. */
 final class Latencies {
   private final LongStream.Builder nanos = LongStream.builder();
-  private long count;
-
-  void recordSince(long began) {
-    record(System.nanoTime() - began);
-  }
 
   synchronized void record(long latency) {
     nanos.add(latency);
-    count++;
   }
 
-  synchronized long count() {
-    return count;
-  }
-
-  /** Further members for a JSON result. Ends the recording. */
-  synchronized String json() {
+  /** Ends the recording. */
+  synchronized void reportTo(Round round) {
     long[] sorted = nanos.build().sorted().toArray();
-    return ",\"p50_ms\":" + sorted[sorted.length / 2] / 1e6
-        + ",\"p99_ms\":" + sorted[(int) (count * 99 / 100)] / 1e6;
+    if (sorted.length > 0) {
+      round.report("p50_ms", sorted[sorted.length / 2] / 1e6);
+      round.report("p99_ms", sorted[(int) (sorted.length * 99L / 100)] / 1e6);
+    }
   }
 }

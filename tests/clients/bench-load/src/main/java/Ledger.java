@@ -5,8 +5,6 @@ import java.util.function.Consumer;
 /** Counts the deliveries and acks of a backlog whose messages are numbered from 0, and checks their order. */
 final class Ledger {
   static final int MESSAGE_GROUPS = 1000;
-  /** A message with this body does not belong to the backlog. */
-  static final byte[] UNNUMBERED = new byte[1];
 
   private final boolean isFifo;
   private final Consumer<Throwable> fail;
@@ -29,10 +27,6 @@ final class Ledger {
   }
 
   synchronized void recordDelivery(ByteBuffer body) {
-    if (body.remaining() == UNNUMBERED.length) {
-      return;
-    }
-
     int number = body.getInt();
     int predecessor = number - MESSAGE_GROUPS;
     if (isFifo && predecessor >= 0 && !deliveredNumbers.get(predecessor)) {
@@ -44,10 +38,6 @@ final class Ledger {
   }
 
   synchronized void recordAck(ByteBuffer body) {
-    if (body.remaining() == UNNUMBERED.length) {
-      return;
-    }
-
     int number = body.getInt();
     if (!acknowledgedNumbers.get(number)) {
       acknowledgedNumbers.set(number);
@@ -61,7 +51,7 @@ final class Ledger {
   }
 
   /** Counts each message once. */
-  synchronized int acknowledged() {
+  synchronized long acknowledged() {
     return acknowledged;
   }
 

@@ -1,3 +1,4 @@
+import java.time.Duration;
 import org.apache.rocketmq.acl.common.AclClientRPCHook;
 import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.apis.ClientConfiguration;
@@ -23,10 +24,20 @@ final class Users {
     return hook(LOAD_USER, LOAD_SECRET);
   }
 
-  /** Configures a gRPC client with its defaults, which include TLS, and these credentials. */
-  static ClientConfiguration grpc(String accessPoint, String name, String secret) {
-    var credentials = new StaticSessionCredentialsProvider(name, secret);
-    return ClientConfiguration.newBuilder().setEndpoints(accessPoint).setCredentialProvider(credentials).build();
+  /** Configures a gRPC client for the loads. A cluster has TLS if it has users. */
+  static ClientConfiguration grpcLoad(String accessPoint) {
+    return grpc(accessPoint, LOAD_SECRET);
+  }
+
+  static ClientConfiguration grpc(String accessPoint, String secret) {
+    var builder = ClientConfiguration.newBuilder()
+        .setEndpoints(accessPoint)
+        .enableSsl(ENABLED)
+        .setRequestTimeout(Duration.ofMillis(Wait.TIMEOUT_MS));
+    if (ENABLED) {
+      builder.setCredentialProvider(new StaticSessionCredentialsProvider(LOAD_USER, secret));
+    }
+    return builder.build();
   }
 
   private static RPCHook hook(String name, String secret) {

@@ -15,7 +15,8 @@ import org.apache.rocketmq.remoting.protocol.RequestCode;
 import org.apache.rocketmq.remoting.protocol.header.CreateTopicRequestHeader;
 
 /** The phases of tests/bench/company.py. The consumers and the sender keep running between them. */
-final class CompanyLoop extends Loop {
+final class Company {
+  static final int QUEUES = 8;
   private static final int GROUPS_PER_PROCESS = 20;
   private static final int BODY_BYTES = 1024;
   private static final long SEND_INTERVAL_NANOS = 5_000_000;
@@ -36,7 +37,7 @@ final class CompanyLoop extends Loop {
 
   private final Balancer balancer = new Balancer();
   private final List<FrameClient> producers =
-      IntStream.range(0, REPLICAS).mapToObj(i -> new FrameClient(SEND_THREAD, balancer)).toList();
+      IntStream.range(0, RemotingAdmin.REPLICAS).mapToObj(i -> new FrameClient(SEND_THREAD, balancer)).toList();
   private final List<ConsumerProcess> consumers = new ArrayList<>();
   /** A body begins with its index here. */
   private final List<Sent> messages = new ArrayList<>();
@@ -46,31 +47,33 @@ final class CompanyLoop extends Loop {
   private long duplicates;
 
   public static void main(String[] none) throws Exception {
-    serve(address -> new CompanyLoop());
+    Round.serve(new Company()::run);
   }
 
-  @Override
-  String execute(String[] words) throws Exception {
-    return switch (words[0]) {
-      case "topics" -> createTopics(words[1], Integer.parseInt(words[2]));
-      case "start" -> start(words[1]);
-      case "steady" -> steady(Integer.parseInt(words[1]));
-      case "failover" -> recover(words[1], () -> {});
-      case "restart" -> recover(words[1], () -> startConsumers(0));
-      case "finish" -> finish();
-      default -> throw new IllegalArgumentException("unknown phase " + words[0]);
-    };
+  private void run(Round round) throws Exception {
+    var command = round.command;
+    if (command.has("replicas")) {
+      balancer.setReplicas(command.text("replicas"));
+    }
+
+    switch (command.kind()) {
+      case "topics" -> createTopics(command.number("topics"));
+      case "start" -> start();
+      case "steady" -> steady(round);
+      case "failover" -> recover(round, () -> {});
+      case "restart" -> recover(round, () -> startConsumers(0));
+      case "finish" -> finish(round);
+      default -> throw new IllegalArgumentException("unknown phase " + command.kind());
+    }
   }
 
-  @Override
-  void disconnect() {
+  private void disconnect() {
     consumers.forEach(FrameClient::close);
     consumers.clear();
   }
 
-  private String createTopics(String leader, int count) throws Exception {
+  private void createTopics(int count) throws Exception {
     topics = IntStream.range(0, count).mapToObj(i -> "topic-" + i).toList();
-    balancer.setReplicas(leader);
     var admin = new FrameClient(SEND_THREAD, balancer);
     concurrently(count, i -> {
       var header = new CreateTopicRequestHeader();
@@ -83,11 +86,9 @@ final class CompanyLoop extends Loop {
       return submit(admin, it -> it.call(RequestCode.UPDATE_AND_CREATE_TOPIC, header, null), TIMEOUT_MS);
     });
     admin.close();
-    return "";
   }
 
-  private String start(String replicas) throws Exception {
-    balancer.setReplicas(replicas);
+  private void start() throws Exception {
     // A pull commits only an offset above 0.
     concurrently(topics.size() * QUEUES, i -> sendTo(i, System.nanoTime()).acknowledged());
     var first = sentSince(0);
@@ -97,7 +98,6 @@ final class CompanyLoop extends Loop {
     Thread.sleep(ConsumerProcess.SUSPEND_MS);
     awaitDelivery(first);
     Thread.sleep(SETTLE_MS);
-    return "";
   }
 
   private void sendPaced(long due) {
@@ -119,41 +119,46 @@ final class CompanyLoop extends Loop {
     }
   }
 
-  private String steady(int seconds) throws Exception {
+  private void steady(Round round) throws Exception {
     int first = sentCount();
     FrameClient.FAILED_REQUESTS.set(0);
-    long began = begin();
-    TimeUnit.SECONDS.sleep(seconds);
+    round.begin();
+    TimeUnit.SECONDS.sleep(round.command.number("seconds"));
     var sent = sentSince(first);
-    String result = end(sent.size(), began) + ",\"failed\":" + FrameClient.FAILED_REQUESTS.get();
+    round.end(sent.size());
+    round.report("failed", FrameClient.FAILED_REQUESTS.get());
+
     awaitDelivery(sent);
     var latencies = new Latencies();
     sent.forEach(message -> latencies.record(message.latency()));
-    return result + latencies.json();
+    latencies.reportTo(round);
   }
 
   /** Each process gets a probe, in the queue that it starts last. */
-  private String recover(String replicas, Runnable fault) throws Exception {
+  private void recover(Round round, Runnable fault) throws Exception {
     long began = System.nanoTime();
     int first = sentCount();
-    balancer.setReplicas(replicas);
     fault.run();
     var probes = IntStream.rangeClosed(1, consumers.size())
         .mapToObj(i -> sendTo(Math.min(i * GROUPS_PER_PROCESS, topics.size()) * QUEUES - 1, began)).toList();
-    String resumed = "\"resumed\":" + slowestSeconds(probes);
+    round.report("resumed", slowestSeconds(probes));
+
     Thread.sleep(SETTLE_MS);
-    return resumed + ",\"slowest\":" + slowestSeconds(sentSince(first));
+    round.report("slowest", slowestSeconds(sentSince(first)));
   }
 
-  private String finish() {
+  private void finish(Round round) {
     SEND_THREAD.submit(() -> finished = true).syncUninterruptibly();
     var sent = sentSince(0);
     awaitDelivery(sent);
     disconnect();
     var acknowledged = sent.stream().filter(it -> it.acknowledged().isDone()).toList();
     long missing = acknowledged.stream().filter(it -> !it.delivered().isDone()).count();
-    return "\"sent\":%s,\"acknowledged\":%s,\"duplicated\":%s,\"missing\":%s"
-        .formatted(sent.size(), acknowledged.size(), duplicates, missing);
+
+    round.report("sent", sent.size());
+    round.report("acknowledged", acknowledged.size());
+    round.report("duplicated", duplicates);
+    round.report("missing", missing);
   }
 
   /** Queues are numbered across all topics. */
