@@ -53,7 +53,7 @@ CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-unit test-all test-long test-clients test-apps test-backup test-deploy test-machines test-dist test-arm64 test-tutorials lint advisories fix check \
-	bench bench-clients bench-acl bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short doc site dist dist-arm64 package \
+	bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short doc site dist dist-arm64 package \
 	release portable build programs programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
@@ -154,21 +154,9 @@ fix: ## format the Rust sources
 
 check: lint test ## lint and test
 
-bench: packages ## benchmark a cluster on this machine against a gRPC echo server
-	$(BUILD_RELEASE) --bin bench
-	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench"
-
-bench-clients: packages-clients ## benchmark the SDK against the official Rust client
-	$(BUILD_RELEASE) --bin bench_clients
-	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_clients"
-
-bench-acl: packages ## benchmark sends with 10,000 enforced policies against sends without
-	$(BUILD_RELEASE) --bin bench_acl
-	@MQTEST_BIN_DIR="$(RELEASE)" "$(RELEASE)/bench_acl"
-
-bench-peers: packages-clients ## benchmark beside RocketMQ, Kafka and NATS; about two hours (ARGS=--help)
+bench-peers: packages-clients ## benchmark each feature beside RocketMQ, or sends and drains beside Kafka and NATS; about 25 minutes (ARGS=--help)
 	@.ci/packages large
-	$(BUILD_RELEASE) --bin bench_peers
+	$(BUILD_RELEASE)
 	@PATH="$$PATH:/usr/sbin:/sbin" python3 -B tests/bench/run.py "$(RELEASE)" "$(TARGET)/bench" $(ARGS)
 
 bench-company: packages-clients ## benchmark 500 and 5,000 topics and consumer groups through faults; 4 minutes (ARGS=--help)

@@ -106,7 +106,7 @@ impl Language {
         match self {
             Self::Python => PYTHON.get_or_init(|| install_python(&self.sources(), directory)),
             Self::Node => NODE.get_or_init(|| install_node(&self.sources(), directory)),
-            Self::Rust => RUST.get_or_init(|| build_rust(&self.sources(), directory, &[])),
+            Self::Rust => RUST.get_or_init(|| build_rust(&self.sources(), directory)),
             Self::Java => JAVA.get_or_init(|| build_java(&self.sources(), directory)),
             Self::Go => GO.get_or_init(|| build_go(&self.sources(), directory)),
         }
@@ -143,22 +143,10 @@ pub(crate) fn install_node(sources: &Path, directory: PathBuf) -> PathBuf {
     directory
 }
 
-/// A release build of the Rust client's program, for benchmarks. Tests use a debug build, which
-/// compiles faster.
-///
-/// # Panics
-/// If it cannot be built. The message names the missing tool.
-#[must_use]
-pub fn fast_rust_client() -> PathBuf {
-    let directory = binaries::target().join("clients/rust-release");
-    build_rust(&Language::Rust.sources(), directory, &["--release"])
-        .join("release/official-rust-client")
-}
-
-fn build_rust(sources: &Path, directory: PathBuf, profile: &[&str]) -> PathBuf {
+fn build_rust(sources: &Path, directory: PathBuf) -> PathBuf {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut build = Command::new(cargo);
-    build.args(["build", "--locked", "--quiet"]).args(profile).current_dir(sources);
+    build.args(["build", "--locked", "--quiet"]).current_dir(sources);
     build.env("CARGO_TARGET_DIR", &directory);
     once(&directory, sources, || run(&mut build, "the crate registry must be reachable"));
     directory

@@ -20,7 +20,7 @@ use crate::calls::id_of;
 
 const POLL: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
-/// The p50 limit on lateness without faults. `make bench` measures the other percentiles.
+/// The p50 limit on lateness without faults.
 const LATE_P50: Duration = Duration::from_millis(100);
 /// Concurrent sends or recalls.
 const IN_FLIGHT: usize = 32;

@@ -2,7 +2,6 @@
 //!
 //! Reports one JSON object per line on standard output; see `tests/clients/README.md`.
 
-mod load;
 mod serve;
 
 use std::collections::HashMap;
@@ -64,10 +63,7 @@ async fn main() -> ExitCode {
         "transact" => transact(&options).await,
         "simple" => receive(&options).await,
         "serve" => serve::serve(options).await,
-        "load" => measure(&options).await,
-        other => {
-            Err(format!("unknown mode {other:?}: produce, transact, simple, serve, load").into())
-        }
+        other => Err(format!("unknown mode {other:?}: produce, transact, simple, serve").into()),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -120,38 +116,6 @@ async fn produce(options: &Options) -> Result<(), Failure> {
         tokio::time::sleep(Duration::from_millis(options.number("interval-ms", 0))).await;
     }
     report(started, json!({"event": "done"}));
-    Ok(())
-}
-
-async fn measure(options: &Options) -> Result<(), Failure> {
-    let topic = options.text("topic").to_owned();
-    let batch = options.number("batch", 1);
-    let size = options.number("size", 1024) as usize;
-    let mut producer_options = ProducerOption::default();
-    producer_options.set_topics(vec![topic.clone()]);
-    let mut producer = Producer::new(producer_options, options.client())?;
-    producer.start().await?;
-    let producer = Arc::new(producer);
-    let load = load::Load {
-        in_flight: options.number("in-flight", 1),
-        warm_up: Duration::from_secs(options.number("warm-up-s", 1)),
-        measured: Duration::from_secs(options.number("seconds", 5)),
-    };
-    let call = move || {
-        let producer = Arc::clone(&producer);
-        let topic = topic.clone();
-        async move {
-            let message =
-                || MessageBuilder::builder().set_topic(topic.as_str()).set_body(vec![b'x'; size]).build();
-            let messages: Result<Vec<_>, _> = (0..batch).map(|_| message()).collect();
-            let sent = producer.batch_send(messages.map_err(|error| error.to_string())?).await;
-            sent.map(|receipts| receipts.len() as u64).map_err(|error| error.to_string())
-        }
-    };
-    let load::Outcome { messages, took, processor } = load::measure(load, call).await?;
-    let took_ms = took.as_millis() as u64;
-    let processor_ms = processor.as_millis() as u64;
-    println!("{}", json!({"messages": messages, "took_ms": took_ms, "processor_ms": processor_ms}));
     Ok(())
 }
 
