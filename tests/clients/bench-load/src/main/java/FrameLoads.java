@@ -85,10 +85,11 @@ final class FrameLoads {
   private List<FrameConnection> connect(int count) throws Exception {
     String leader = RemotingAdmin.of(round).leader();
     var connections = new ArrayList<FrameConnection>();
+    round.closeAtEnd(() -> connections.forEach(FrameConnection::close));
+
     var responses = new ArrayList<Future<Long>>();
     for (int number = 0; number < count; number++) {
       var connection = new FrameConnection(THREAD, leader, Round.newName("group"));
-      round.closeAtEnd(connection::close);
       connections.add(connection);
 
       responses.add(connection.maxOffset(topic, 0));

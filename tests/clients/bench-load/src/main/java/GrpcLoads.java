@@ -23,7 +23,6 @@ final class GrpcLoads {
   private static final int RECEIVE_MESSAGES = 32;
   private static final Duration AWAIT = Duration.ofSeconds(5);
   private static final Duration INVISIBLE = Duration.ofMinutes(1);
-  private static final Duration CLOSE_TIME = Duration.ofMillis(200);
   private static final int PROBE_INTERVAL_MS = 100;
   /** Each pass over a backlog leaves a consumer group behind. */
   private static final int MAX_PASSES = 16;
@@ -102,7 +101,7 @@ final class GrpcLoads {
           return ConsumeResult.SUCCESS;
         })
         .build();
-    closeAtEnd(consumer);
+    round.closeAtEnd(consumer);
     Wait.until("the consumer", PROBE_INTERVAL_MS, () -> {
       producer.send(message(topic, 0).build());
       return hasReceived.get();
@@ -133,7 +132,7 @@ final class GrpcLoads {
           .setAwaitDuration(AWAIT)
           .setSubscriptionExpressions(Map.of(command.topic(), new FilterExpression(command.text("tag", "*"))))
           .build();
-      closeAtEnd(consumer);
+      round.closeAtEnd(consumer);
 
       round.begin();
       round.end(receiveAndAck(consumer, most) * scannedPerMatch);
@@ -204,7 +203,7 @@ final class GrpcLoads {
           .setTopics(topic)
           .setTransactionChecker(_ -> TransactionResolution.COMMIT)
           .build());
-      closeAtEnd(producers.getLast());
+      round.closeAtEnd(producers.getLast());
     }
     return producers;
   }
@@ -219,10 +218,5 @@ final class GrpcLoads {
 
   private String newGroup() throws Exception {
     return admin.createGroup(Round.newName("group"), type == TopicMessageType.FIFO);
-  }
-
-  /** A consumer that closes waits idly for its long polls to expire, so the round does not wait for that. */
-  private void closeAtEnd(AutoCloseable client) {
-    round.closeAtEnd(() -> Thread.ofPlatform().start(() -> Round.close(client)).join(CLOSE_TIME));
   }
 }

@@ -3,10 +3,11 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
-import java.util.ArrayDeque;
+import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Collections;
-import java.util.Deque;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
@@ -27,6 +28,7 @@ import java.util.stream.Collectors;
 final class Round {
   /** The time limit, in seconds, of unmeasured work such as the writing of a backlog. */
   static final double SET_UP_SECONDS = 300;
+  private static final Duration CLOSE_TIME = Duration.ofMillis(100);
   private static final PrintStream OUT = System.out;
   private static final BufferedReader IN =
       new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
@@ -45,7 +47,7 @@ final class Round {
   }
 
   final Command command;
-  private final Deque<AutoCloseable> resources = new ArrayDeque<>();
+  private final List<AutoCloseable> resources = new ArrayList<>();
   private final Map<String, Number> results = new LinkedHashMap<>();
   private final AtomicReference<Throwable> failure = new AtomicReference<>();
   private final Latencies latencies = new Latencies();
@@ -59,7 +61,7 @@ final class Round {
   }
 
   /** Runs a round for each line of input. */
-  static void serve(Load load) throws IOException {
+  static void serve(Load load) throws IOException, InterruptedException {
     System.setOut(System.err);
     for (String line = IN.readLine(); line != null; line = IN.readLine()) {
       OUT.println("@ {" + new Round(Command.parse(line)).run(load) + "}");
@@ -72,7 +74,7 @@ final class Round {
     return prefix + "-" + System.nanoTime();
   }
 
-  private String run(Load load) {
+  private String run(Load load) throws InterruptedException {
     try {
       load.run(this);
       checkFailure();
@@ -84,11 +86,20 @@ final class Round {
       error.printStackTrace();
       return "\"error\":\"" + error.toString().replaceAll("[\"\\\\\\p{Cntrl}]", " ") + "\"";
     } finally {
-      resources.forEach(Round::close);
+      closeResources();
     }
   }
 
-  static void close(AutoCloseable resource) {
+  /** A client that has stopped its work may idle for seconds before it is closed, so that goes on in the background. */
+  private void closeResources() throws InterruptedException {
+    long deadline = System.nanoTime() + CLOSE_TIME.toNanos();
+    var threads = resources.stream().map(resource -> Thread.ofPlatform().start(() -> close(resource))).toList();
+    for (Thread thread : threads) {
+      thread.join(Duration.ofNanos(deadline - System.nanoTime()));
+    }
+  }
+
+  private static void close(AutoCloseable resource) {
     try {
       resource.close();
     } catch (Exception error) {
@@ -96,9 +107,8 @@ final class Round {
     }
   }
 
-  /** Resources are closed in reverse order. */
   void closeAtEnd(AutoCloseable resource) {
-    resources.push(resource);
+    resources.add(resource);
   }
 
   void report(String name, Number value) {
