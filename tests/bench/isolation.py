@@ -7,6 +7,8 @@ import subprocess
 import sys
 from typing import NoReturn
 
+ENDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGALRM)
+
 
 def enter() -> NoReturn:
     """Runs this script again in a new namespace, with --isolated."""
@@ -19,6 +21,13 @@ def set_up(limit_seconds: int) -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGALRM):
-        signal.signal(number, signal.default_int_handler)
+    for number in ENDING_SIGNALS:
+        signal.signal(number, _interrupt)
     signal.alarm(limit_seconds)
+
+
+def _interrupt(_number: int, _frame: object) -> NoReturn:
+    # A second signal would abort the clean-up, and leave servers running.
+    for number in ENDING_SIGNALS:
+        signal.signal(number, lambda _number, _frame: None)
+    raise KeyboardInterrupt

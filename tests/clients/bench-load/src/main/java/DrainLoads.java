@@ -180,7 +180,8 @@ final class DrainLoads {
     var command = round.command;
     var assigned = new AtomicLong();
     var consumed = new AtomicLong();
-    var consumer = new ClassicConsumer(round, command.list("classic").getFirst(), Round.newName("group"), command.topic());
+    String address = command.list("classic").getFirst();
+    var consumer = new ClassicConsumer(round, address, Round.newName("group"), command.topic());
     consumer.listen(_ -> consumed.incrementAndGet());
     consumer.client.setAllocateMessageQueueStrategy(new AllocateMessageQueueAveragely() {
       @Override

@@ -85,7 +85,8 @@ final class LiveLoads {
 
     for (int group = 0; group < groups; group++) {
       int client = group / GROUPS_PER_CLIENT;
-      var consumer = new ClassicConsumer(round, addresses.get(client % addresses.size()), Round.newName("group"), topic);
+      String address = addresses.get(client % addresses.size());
+      var consumer = new ClassicConsumer(round, address, Round.newName("group"), topic);
       consumer.client.setInstanceName(topic + "-" + client);
       if (groups > 1) {
         consumer.client.setConsumeThreadMin(FEW_THREADS);
