@@ -68,7 +68,8 @@ final class RemotingAdmin {
     }
 
     var resources = List.of("Topic:topic-*", "Topic:TBW102", "Topic:DefaultCluster_REPLY_TOPIC", "Group:group-*");
-    client.createAcl(broker, "User:" + Users.LOAD_USER, resources, List.of("Pub", "Sub"), List.of(), "Allow");
+    var actions = List.of("Pub", "Sub", "Get");
+    client.createAcl(broker, "User:" + Users.LOAD_USER, resources, actions, List.of(), "Allow");
   }
 
   static TopicConfig topicConfig(String topic, int queues) {

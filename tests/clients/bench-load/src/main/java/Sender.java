@@ -56,6 +56,9 @@ final class Sender {
     var instance = producer.getDefaultMQProducerImpl().getMqClientFactory();
     messages.topics.forEach(instance::updateTopicRouteInfoFromNameServer);
     producer.maxOffset(new MessageQueue(messages.topics.getFirst(), RemotingAdmin.BROKER, 0));
+
+    // A broker can deliver a reply only to a producer that has sent a heartbeat.
+    instance.sendHeartbeatToAllBrokerWithLock();
     return producer;
   }
 
