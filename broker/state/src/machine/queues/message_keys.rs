@@ -331,8 +331,11 @@ impl MessageKeys {
         let open = open.filter(|k| k.topic == topic && k.hash == hash);
         let open = open.filter(|k| wanted(k.queue, k.offset));
         let mut found: Vec<_> = open.map(|k| (k.queue, k.offset)).take(limit).collect();
-        let mut summary = u64::MAX;
-        let mut places = 0;
+
+        // The newest blocks are ruled out by their summary while that is still in memory.
+        let (entries, run_blocks) = &self.run;
+        let mut summary = self.counters.blocks + u64::from(RUN - run_blocks);
+        let mut places = entries.places(topic, hash);
         for block in self.blocks.iter().rev().copied() {
             if found.len() >= limit {
                 break;

@@ -45,6 +45,14 @@ impl Builder {
         self.0[part].push(entry);
     }
 
+    /// Like [`places`], for the blocks that were added so far.
+    pub(crate) fn places(&self, topic: TopicId, hash: u64) -> u32 {
+        let lowest = entry(topic, hash, 0);
+        let part = self.0.get((lowest >> 24) as usize).map_or(&[][..], Vec::as_slice);
+        let places = part.iter().map(|entry| entry.wrapping_sub(lowest));
+        places.filter(|place| *place < RUN).fold(0, |all, place| all | 1 << place)
+    }
+
     /// Writes about `most` more entries of the summary as this block. Returns whether it is complete.
     pub(crate) fn write(&mut self, batch: &mut Batch, block: u64, most: usize) -> bool {
         self.0.retain(|part| !part.is_empty());
