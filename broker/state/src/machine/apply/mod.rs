@@ -4,6 +4,8 @@ pub(crate) mod adapter;
 #[cfg(test)]
 mod aging_test;
 #[cfg(test)]
+mod checksums_test;
+#[cfg(test)]
 mod classic_test;
 #[cfg(test)]
 mod codec_test;

@@ -107,6 +107,9 @@ pub const GROUP_ACTIVITY: u32 = 12;
 /// From this level on, a block that is delivered again is no longer renewed for its former holder.
 pub(crate) const ONE_RENEWER: u32 = 12;
 
+/// From this level on, a message keeps its checksum through a timer, a transaction or a retry.
+pub(crate) const KEPT_CHECKSUMS: u32 = 12;
+
 /// Raises the group's feature level, unless it is already that high. Returns `Done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseLevel {

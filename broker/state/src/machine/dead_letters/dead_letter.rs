@@ -12,11 +12,12 @@ use super::commands::{
     dead_letter_topic,
 };
 use super::keys::dead_letter::Origin;
+use super::with_message::MessageInLog;
 use super::{DeadLetterApplier, keys};
 use crate::machine::base::trace::Kind;
 use crate::machine::base::{ApplyContext, Effect, Outcome, Rejection, level};
 use crate::machine::catalog::{self, TopicConfig};
-use crate::machine::queues::{self, Entry, QueueEntry};
+use crate::machine::queues::{self, Entry};
 use crate::machine::subscriptions::InFlightKey;
 use crate::store::{self, TopicId};
 
@@ -114,9 +115,9 @@ impl DeadLetterApplier<'_> {
         attempts: u32,
     ) -> Result<bool, store::Error> {
         let InFlightKey { topic, queue, offset, .. } = *place;
-        let found = self.entry_in_log((topic, queue, offset))?;
+        let found = self.message_in_log((topic, queue, offset))?;
         let origin = Origin { topic, queue, offset, attempts };
-        let Some(letter) = self.add_dead_letter(stamp, group, &found, origin) else {
+        let Some(letter) = self.add_dead_letter(stamp, group, found, origin) else {
             return Ok(false);
         };
         self.queues.copy_retry(self.core, self.catalog, (topic, queue, offset), letter)?;
@@ -131,14 +132,11 @@ impl DeadLetterApplier<'_> {
         &mut self,
         stamp: Timestamp,
         group: &ConsumerGroup,
-        of: &QueueEntry,
+        message: MessageInLog,
         origin: Origin,
     ) -> Option<queues::EntryKey> {
         let dlq = self.ensure_dead_letter_topic(group, origin.topic)?;
-        let QueueEntry { position, len, tag_hash, .. } = *of;
-        self.queues.retained.add(dlq, position, 1, len.into());
-        let entry = Entry { position, len, tag_hash, visible: stamp };
-        let letter = (dlq, QUEUE, self.enqueue_existing(dlq, QUEUE, entry));
+        let letter = (dlq, QUEUE, self.enqueue_existing(stamp, dlq, QUEUE, message));
         keys::dead_letter::put(&mut self.core.batch, letter, &origin);
         self.dead_letters.origins.insert(letter, origin);
         Some(letter)
@@ -147,12 +145,17 @@ impl DeadLetterApplier<'_> {
     /// Adds an entry to a queue for a message that is in the log already.
     pub(super) fn enqueue_existing(
         &mut self,
+        stamp: Timestamp,
         topic: TopicId,
         queue: QueueId,
-        entry: Entry,
+        message: MessageInLog,
     ) -> QueueOffset {
+        let MessageInLog { position, len, tag_hash, checksum } = message;
+        self.queues.retained.add(topic, position, 1, len.into());
+
+        let entry = Entry { position, len, tag_hash, visible: stamp };
         let head = self.catalog.topics.get(topic).head(queue).expect("the queue was checked").max;
-        let offset = self.queues.enqueue(self.catalog, topic, queue, entry, None);
+        let offset = self.queues.enqueue(self.catalog, topic, queue, entry, checksum);
         self.queues.grown.entry((topic, queue)).or_insert(head);
 
         // Retry and dead-letter topics hold nothing but repeats, so their size limits count them.

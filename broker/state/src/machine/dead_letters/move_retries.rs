@@ -7,7 +7,7 @@ use super::commands::{MoveRetries, MovedRetry, SendBack};
 use super::keys::dead_letter::Origin;
 use super::keys::exclusive::Recipient;
 use crate::machine::base::{ApplyContext, Outcome, Rejection};
-use crate::machine::queues::{Entry, EntryKey, QueueEntry};
+use crate::machine::queues::EntryKey;
 use crate::machine::subscriptions::keys::progress;
 use crate::store::{self, ConsumerGroupId};
 
@@ -57,7 +57,7 @@ impl DeadLetterApplier<'_> {
             return Ok(true);
         }
 
-        let found = self.queues.entries_at(self.catalog, from.0, from.1, &[from.2])?[0];
+        let found = self.message_in_log(from)?;
         let attempts = retry.attempts;
         let target = self.catalog.topics.find(&retry.topic).filter(|(id, topic)| {
             *id != from.0 && topic.readable() > 0 && self.subscriptions.get(group, *id).is_some()
@@ -66,17 +66,14 @@ impl DeadLetterApplier<'_> {
         else {
             let origin = Origin { topic: from.0, queue: from.1, offset: from.2, attempts };
             let name = self.catalog.groups.name(group).clone();
-            return match self.add_dead_letter(at.stamp, &name, &found, origin) {
+            return match self.add_dead_letter(at.stamp, &name, found, origin) {
                 Some(letter) => {
                     self.queues.copy_retry(self.core, self.catalog, from, letter).map(|()| true)
                 }
                 None => Ok(false),
             };
         };
-        let QueueEntry { position, len, tag_hash, .. } = found;
-        self.queues.retained.add(topic, position, 1, len.into());
-        let entry = Entry { position, len, tag_hash, visible: at.stamp };
-        let offset = self.enqueue_existing(topic, queue, entry);
+        let offset = self.enqueue_existing(at.stamp, topic, queue, found);
         self.dead_letters.make_exclusive(
             self.core,
             (topic, queue, offset),

@@ -8,7 +8,7 @@ use super::keys::exclusive::Recipient;
 use super::{DeadLetterApplier, keys};
 use crate::machine::base::{ApplyContext, Outcome, Rejection};
 use crate::machine::catalog::TopicState;
-use crate::machine::queues::{Entry, EntryKey};
+use crate::machine::queues::EntryKey;
 use crate::store::{self, ConsumerGroupId, TopicId};
 
 impl DeadLetterApplier<'_> {
@@ -83,16 +83,8 @@ impl DeadLetterApplier<'_> {
         let Some(queue) = self.catalog.topics.find_id(topic).and_then(target) else {
             return Ok(false);
         };
-        let found = self.queues.entries_at(self.catalog, place.0, place.1, &[place.2])?[0];
-        let position = found.position;
-        let len = found.len;
-        let tag_hash = found.tag_hash;
-        self.queues.retained.add(topic, position, 1, len.into());
-        let offset = self.enqueue_existing(
-            topic,
-            queue,
-            Entry { position, len, tag_hash, visible: at.stamp },
-        );
+        let message = self.message_in_log(place)?;
+        let offset = self.enqueue_existing(at.stamp, topic, queue, message);
         self.queues.copy_retry(self.core, self.catalog, place, (topic, queue, offset))?;
         if let Some(group) = only {
             self.dead_letters.make_exclusive(

@@ -4,7 +4,6 @@ use proto::{ConsumerGroup, QueueId, QueueOffset, Topic, lite::is_lite};
 
 use super::{DeadLetterApplier, keys::exclusive::Recipient};
 use crate::machine::base::{ApplyContext, Outcome, Rejection, layout};
-use crate::machine::queues::{Entry, QueueEntry};
 use crate::store;
 
 /// Appends an entry for a message to its queue, which only `group` receives. Returns `Done`.
@@ -40,10 +39,8 @@ impl DeadLetterApplier<'_> {
         } else {
             self.catalog.topics.get(topic).target_queue(c.queue)
         };
-        let QueueEntry { position, len, tag_hash, .. } = self.entry_in_log(source)?;
-        self.queues.retained.add(topic, position, 1, len.into());
-        let entry = Entry { position, len, tag_hash, visible: at.stamp };
-        let place = (topic, queue, self.enqueue_existing(topic, queue, entry));
+        let message = self.message_in_log(source)?;
+        let place = (topic, queue, self.enqueue_existing(at.stamp, topic, queue, message));
         self.dead_letters.make_exclusive(self.core, place, Recipient { group, attempts: 0 });
         Ok(Outcome::Done)
     }

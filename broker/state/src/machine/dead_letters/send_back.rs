@@ -8,8 +8,9 @@ use proto::{QueueOffset, Topic, remoting};
 use super::DeadLetterApplier;
 use super::commands::{SendBack, dead_letter_topic};
 use super::keys::dead_letter::Origin;
+use super::with_message::MessageInLog;
 use crate::machine::base::{ApplyContext, Effect, Outcome, Rejection};
-use crate::machine::queues::{DELAYED, DedupEntry, EntryKey, QueueEntry};
+use crate::machine::queues::{DELAYED, DedupEntry, EntryKey};
 use crate::machine::timers::keys::timer::Timer;
 use crate::store;
 
@@ -29,17 +30,17 @@ impl DeadLetterApplier<'_> {
                 return Ok(Outcome::Done);
             }
         }
-        let entry = match self.catalog.check_retained(&c.topic, c.queue, c.offset) {
+        let message = match self.catalog.check_retained(&c.topic, c.queue, c.offset) {
             Ok(topic) if self.needs_message((topic, c.queue, c.offset)) => {
                 return Ok(Outcome::Rejected(Rejection::NeedsMessage));
             }
-            Ok(topic) => self.entry_in_log((topic, c.queue, c.offset))?,
+            Ok(topic) => self.message_in_log((topic, c.queue, c.offset))?,
             Err(rejection) => return Ok(Outcome::Rejected(rejection)),
         };
         let dedupe = c.dedupe;
         let placed = match c.delay_ms {
-            Some(ms) => self.schedule_retry(at, &retries, &entry, Duration::from_millis(ms), c),
-            None => self.dead_letter_retry(at, &retries, &entry, c),
+            Some(ms) => self.schedule_retry(at, &retries, message, Duration::from_millis(ms), c),
+            None => self.dead_letter_retry(at, &retries, message, c),
         };
         if let (Ok((topic, queue, offset)), Some(id)) = (placed, dedupe) {
             self.queues.dedupe.remember(DedupEntry { id, topic, queue, offset }, at.stamp)?;
@@ -52,7 +53,7 @@ impl DeadLetterApplier<'_> {
         &mut self,
         at: ApplyContext,
         retries: &Topic,
-        entry: &QueueEntry,
+        message: MessageInLog,
         delay: Duration,
         c: SendBack,
     ) -> Result<EntryKey, Rejection> {
@@ -63,14 +64,15 @@ impl DeadLetterApplier<'_> {
         let timer = Timer {
             topic,
             queue: SendBack::QUEUE,
-            position: entry.position,
-            len: entry.len,
-            tag_hash: entry.tag_hash,
+            position: message.position,
+            len: message.len,
+            checksum: message.checksum,
+            tag_hash: message.tag_hash,
             sent: at.stamp,
             key_hashes: c.key_hashes.into(),
             retry: Some(Box::new(c.retry)),
         };
-        self.queues.retained.add(topic, entry.position, 1, entry.len.into());
+        self.queues.retained.add(topic, message.position, 1, message.len.into());
         let timer = self.timers.set(&mut self.core.batch, at.stamp.plus(delay), timer);
         self.core.effects.push(Effect::Scheduled { due: timer.due });
         Ok((topic, DELAYED, QueueOffset(timer.number)))
@@ -81,13 +83,13 @@ impl DeadLetterApplier<'_> {
         &mut self,
         at: ApplyContext,
         retries: &Topic,
-        entry: &QueueEntry,
+        message: MessageInLog,
         c: SendBack,
     ) -> Result<EntryKey, Rejection> {
         let topic = self.catalog.topics.id(retries).ok_or(Rejection::TopicNotFound)?;
         let attempts = c.retry.reconsume_times;
         let origin = Origin { topic, queue: SendBack::QUEUE, offset: QueueOffset(0), attempts };
-        let letter = self.add_dead_letter(at.stamp, &c.group, entry, origin);
+        let letter = self.add_dead_letter(at.stamp, &c.group, message, origin);
         let letter = letter.ok_or(Rejection::TooManyTopics { max: self.core.limits.topics })?;
         self.queues.put_retry(self.core, self.catalog, letter, c.retry);
         Ok(letter)

@@ -6,7 +6,7 @@ use commitlog::position::LogOffset;
 
 use super::{DeadLetter, DeadLetterApplier, DeadLetterExpired, ResendMessage, SendBack};
 use crate::machine::base::{ApplyContext, DecodeError, Encoding, Input, Outcome, layout};
-use crate::machine::queues::{EntryKey, QueueEntry};
+use crate::machine::queues::{Checksum, EntryKey, QueueEntry};
 use crate::store::{self, TopicId};
 
 /// Applies a command with a copy of the offloaded message that it refers to, and returns its outcome.
@@ -63,6 +63,15 @@ impl Encoding for WithMessage {
     }
 }
 
+/// A stored message that a retry, a dead letter or a copy is to point to.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct MessageInLog {
+    pub(super) position: LogOffset,
+    pub(super) len: u32,
+    pub(super) tag_hash: u64,
+    pub(super) checksum: Checksum,
+}
+
 impl DeadLetterApplier<'_> {
     pub(crate) fn with_message(
         mut self,
@@ -93,11 +102,17 @@ impl DeadLetterApplier<'_> {
             && self.supplied.is_none_or(|(supplied, _)| supplied != key)
     }
 
-    /// The entry of a message that is in the log.
-    pub(super) fn entry_in_log(&self, key: EntryKey) -> Result<QueueEntry, store::Error> {
-        match self.supplied.filter(|(supplied, _)| *supplied == key) {
-            Some((_, entry)) => Ok(entry),
-            None => Ok(self.queues.entries_at(self.catalog, key.0, key.1, &[key.2])?[0]),
-        }
+    /// The message of an entry that is in the log.
+    pub(super) fn message_in_log(&self, key: EntryKey) -> Result<MessageInLog, store::Error> {
+        let (entry, checksum) = match self.supplied.filter(|(supplied, _)| *supplied == key) {
+            Some((_, entry)) => (entry, None),
+            None => (
+                self.queues.entries_at(self.catalog, key.0, key.1, &[key.2])?[0],
+                self.queues.kept_checksum(self.core, self.catalog, key)?,
+            ),
+        };
+
+        let QueueEntry { position, len, tag_hash, .. } = entry;
+        Ok(MessageInLog { position, len, tag_hash, checksum })
     }
 }

@@ -100,9 +100,8 @@ impl Queues {
 
         let len = u32::try_from(message.bytes.len()).expect("a message is below 4 GiB");
         let entry = Entry { position, len, tag_hash: message.tag_hash, visible: core.stamp };
-        let checksum =
-            (core.level >= level::MESSAGE_CHECKSUMS).then(|| crc32fast::hash(&message.bytes));
-        let offset = self.enqueue(catalog, topic, queue, entry, checksum.and_then(NonZeroU32::new));
+        let checksum = message.checksum_if(core.level >= level::MESSAGE_CHECKSUMS);
+        let offset = self.enqueue(catalog, topic, queue, entry, checksum);
         for hash in &message.key_hashes {
             self.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }
@@ -136,6 +135,12 @@ impl Queues {
         head.digest = fold.word(entry.tag_hash).word(entry.visible.0).0;
         self.tails.push(topic, queue, (entry, checksum));
         offset
+    }
+}
+
+impl NewMessage {
+    pub(crate) fn checksum_if(&self, is_kept: bool) -> Checksum {
+        is_kept.then(|| crc32fast::hash(&self.bytes)).and_then(NonZeroU32::new)
     }
 }
 

@@ -5,9 +5,10 @@ use std::ops::Range;
 use commitlog::position::LogOffset;
 use proto::{QueueId, QueueOffset, Timestamp, Topic};
 
-use super::Queues;
 use super::keys::consume_queue::{self, CheckedEntry, Checksum, Entry};
 use super::keys::retained::LiveRefs;
+use super::{EntryKey, Queues};
+use crate::machine::base::{Core, level};
 use crate::machine::catalog::Catalog;
 use crate::store::{self, Batch, TopicId};
 
@@ -115,6 +116,23 @@ impl Queues {
                     next += 1;
                 }
             })?;
+        }
+        Ok(found)
+    }
+
+    /// The checksum for a timer or another entry that points to this entry's message.
+    pub(crate) fn kept_checksum(
+        &self,
+        core: &Core,
+        catalog: &Catalog,
+        (topic, queue, offset): EntryKey,
+    ) -> Result<Checksum, store::Error> {
+        let mut found = None;
+        if core.level >= level::KEPT_CHECKSUMS
+            && !catalog.topics.get(topic).is_offloaded(queue, offset)
+        {
+            let offsets = offset.0..offset.next().0;
+            self.visit_entries(catalog, topic, queue, offsets, |_, entry| found = entry.1)?;
         }
         Ok(found)
     }

@@ -7,7 +7,7 @@ use super::TimerApplier;
 use super::commands::{AppendDelayed, DelayedMessage};
 use super::keys::timer::Timer;
 use crate::machine::base::{
-    ApplyContext, Effect, Outcome, Rejection, ScheduleResult, TimerId, limits,
+    ApplyContext, Effect, Outcome, Rejection, ScheduleResult, TimerId, level, limits,
 };
 use crate::machine::queues::{DELAYED, DedupEntry, HALF};
 use crate::store::{self, TopicId};
@@ -87,6 +87,7 @@ impl TimerApplier<'_> {
             queue,
             position,
             len: u32::try_from(message.bytes.len()).expect("a message is below 4 GiB"),
+            checksum: message.checksum_if(self.core.level >= level::KEPT_CHECKSUMS),
             tag_hash: message.tag_hash,
             sent: stamp,
             key_hashes: message.key_hashes.as_slice().into(),

@@ -45,7 +45,7 @@ impl TimerApplier<'_> {
         let name = known.name().clone();
         self.queues.grown.entry((topic, queue)).or_insert(before);
         let entry = Entry { position, len, tag_hash, visible: at.stamp };
-        let offset = self.queues.enqueue(self.catalog, topic, queue, entry, None);
+        let offset = self.queues.enqueue(self.catalog, topic, queue, entry, timer.checksum);
         for hash in &timer.key_hashes {
             self.queues.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }

@@ -320,6 +320,7 @@ mod tests {
             queue: QueueId(0),
             position: LogOffset(n),
             len: 1,
+            checksum: None,
             tag_hash: 0,
             sent: Timestamp(0),
             key_hashes: Box::default(),

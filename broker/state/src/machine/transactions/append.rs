@@ -35,7 +35,7 @@ impl TransactionApplier<'_> {
 
         self.core.count_sent(1);
         let transaction = at.delivery;
-        let half = half_of(at, topic, c);
+        let half = half_of(at, self.core.level, topic, c);
         self.core.effects.push(Effect::Orphaned { at: half.next_check });
         self.queues.retained.add(topic, half.position, 1, half.len.into());
         keys::half::put(&mut self.core.batch, transaction, &half);
@@ -70,13 +70,14 @@ impl TransactionApplier<'_> {
     }
 }
 
-fn half_of(at: ApplyContext, topic: TopicId, c: &AppendHalf) -> Half {
+fn half_of(at: ApplyContext, feature_level: u32, topic: TopicId, c: &AppendHalf) -> Half {
     let message = &c.message;
     Half {
         topic,
         queue: c.queue,
         position: LogOffset(at.end.0 - message.bytes.len() as u64),
         len: u32::try_from(message.bytes.len()).expect("a message is below 4 GiB"),
+        checksum: message.checksum_if(feature_level >= level::KEPT_CHECKSUMS),
         tag_hash: message.tag_hash,
         born: at.stamp,
         next_check: at.stamp.plus(Duration::from_millis(c.first_check_ms)),

@@ -89,7 +89,7 @@ impl TransactionApplier<'_> {
         self.queues.grown.entry((topic, queue)).or_insert(old_end);
         let Half { position, len, tag_hash, .. } = *half;
         let entry = Entry { position, len, tag_hash, visible: at.stamp };
-        let offset = self.queues.enqueue(self.catalog, topic, queue, entry, None);
+        let offset = self.queues.enqueue(self.catalog, topic, queue, entry, half.checksum);
         for hash in &half.key_hashes {
             self.queues.keys.add(KeyIndexEntry { topic, hash: *hash, queue, offset });
         }

@@ -45,6 +45,24 @@ pub(crate) struct Entry {
 /// The CRC-32 of a stored message. Without one, a read verifies the log entries around the message.
 pub type Checksum = Option<NonZeroU32>;
 
+/// In the queue field of a timer or a half message: a checksum follows that field.
+const HAS_CHECKSUM: u32 = 1 << 30;
+
+/// Writes the queue field of a message that is in no queue yet, and the checksum for its entry.
+pub(crate) fn put_queue_and_checksum(out: &mut Vec<u8>, queue: u32, checksum: Checksum) {
+    out.put_u32(queue | checksum.map_or(0, |_| HAS_CHECKSUM));
+    if let Some(checksum) = checksum {
+        out.put_u32(checksum.get());
+    }
+}
+
+/// `None` if the input is truncated.
+pub(crate) fn take_queue_and_checksum(input: &mut &[u8]) -> Option<(u32, Checksum)> {
+    let queue = input.try_get_u32().ok()?;
+    let checksum = if queue & HAS_CHECKSUM == 0 { 0 } else { input.try_get_u32().ok()? };
+    Some((queue & !HAS_CHECKSUM, NonZeroU32::new(checksum)))
+}
+
 /// An entry with the checksum of its message.
 pub(crate) type CheckedEntry = (Entry, Checksum);
 

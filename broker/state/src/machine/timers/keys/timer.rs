@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! key    18 | due 8 | number 8
-//! value  topic id 4 | queue 4 | position 8 | length 4 | tag hash 8 | sent 8 [| retry]
-//!        | key hash 8 * n
+//! value  topic id 4 | queue 4 [| CRC-32 4] | position 8 | length 4 | tag hash 8 | sent 8
+//!        [| retry] | key hash 8 * n
 //! ```
 //! Written by AppendDelayed and SendBack, deleted by Fire and Recall. Keys sort in firing order.
-//! The highest bit of the queue field indicates that the value of a retry record follows.
+//! The highest bit of the queue field indicates that the value of a retry record follows, and the
+//! next bit (feature level 12) the checksum of the message.
 
 use std::ops::ControlFlow;
 
@@ -15,6 +16,7 @@ use commitlog::position::LogOffset;
 use proto::{QueueId, Timestamp};
 
 use crate::machine::base::TimerId;
+use crate::machine::queues::keys::consume_queue::{self, Checksum};
 use crate::machine::queues::{self, Retry};
 use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
@@ -27,6 +29,7 @@ pub struct Timer {
     /// Position of the message in the log.
     pub position: LogOffset,
     pub len: u32,
+    pub checksum: Checksum,
     /// 0 for a message without a tag.
     pub tag_hash: u64,
     /// When it was stored, in log time.
@@ -36,6 +39,7 @@ pub struct Timer {
     pub retry: Option<Box<Retry>>,
 }
 
+/// The bytes of a value without its optional parts.
 const FIXED: usize = 36;
 const HAS_RETRY: u32 = 1 << 31;
 const RECORD: &str = "timer";
@@ -96,9 +100,10 @@ fn key(id: TimerId) -> [u8; 17] {
 }
 
 fn value(timer: &Timer) -> Vec<u8> {
-    let mut out = Vec::with_capacity(FIXED + 8 * timer.key_hashes.len());
+    let mut out = Vec::with_capacity(FIXED + 4 + 8 * timer.key_hashes.len());
     out.put_u32(timer.topic.0);
-    out.put_u32(timer.queue.0 | if timer.retry.is_some() { HAS_RETRY } else { 0 });
+    let queue = timer.queue.0 | if timer.retry.is_some() { HAS_RETRY } else { 0 };
+    consume_queue::put_queue_and_checksum(&mut out, queue, timer.checksum);
     out.put_u64(timer.position.0);
     out.put_u32(timer.len);
     out.put_u64(timer.tag_hash);
@@ -110,10 +115,10 @@ fn value(timer: &Timer) -> Vec<u8> {
     out
 }
 
-fn parse_value(value: &[u8]) -> Option<Timer> {
-    let (mut fixed, mut hashes) = value.split_at_checked(FIXED)?;
-    let topic = TopicId(fixed.get_u32());
-    let queue = fixed.get_u32();
+fn parse_value(mut value: &[u8]) -> Option<Timer> {
+    let topic = TopicId(value.try_get_u32().ok()?);
+    let (queue, checksum) = consume_queue::take_queue_and_checksum(&mut value)?;
+    let (mut fixed, mut hashes) = value.split_at_checked(FIXED - 8)?;
     let retry = match queue & HAS_RETRY {
         0 => None,
         _ => Some(Box::new(queues::keys::retry::take_value(&mut hashes)?)),
@@ -126,6 +131,7 @@ fn parse_value(value: &[u8]) -> Option<Timer> {
         queue: QueueId(queue & !HAS_RETRY),
         position: LogOffset(fixed.get_u64()),
         len: fixed.get_u32(),
+        checksum,
         tag_hash: fixed.get_u64(),
         sent: Timestamp(fixed.get_u64()),
         key_hashes: (0..hashes.len() / 8).map(|_| hashes.get_u64()).collect(),
@@ -146,6 +152,7 @@ mod tests {
             queue: QueueId(m[1] % limits::QUEUES),
             position: LogOffset(n[0]),
             len: m[2],
+            checksum: None,
             tag_hash: n[1],
             sent: Timestamp(n[2]),
             key_hashes: keys.into(),
@@ -162,6 +169,8 @@ mod tests {
             prop_assert_eq!(parse_value(&value(&timer)), Some(timer.clone()));
             let retry = Retry { reconsume_times: m[0], origin_id: "o".parse().unwrap() };
             let timer = Timer { retry: Some(Box::new(retry)), ..timer };
+            prop_assert_eq!(parse_value(&value(&timer)), Some(timer.clone()));
+            let timer = Timer { checksum: m[1].try_into().ok(), ..timer };
             prop_assert_eq!(parse_value(&value(&timer)), Some(timer));
         }
 
@@ -190,6 +199,11 @@ mod tests {
         let retry = Some(Box::new(Retry { reconsume_times: 1, origin_id: "o".parse().unwrap() }));
         expected[4] = 0x80;
         expected.splice(FIXED..FIXED, *b"\0\0\0\x01\0\x01o");
-        assert_eq!(value(&Timer { retry, ..timer([5, 7, 8], [3, 4, 6], &[9]) }), expected);
+        let timer = Timer { retry, ..timer([5, 7, 8], [3, 4, 6], &[9]) };
+        assert_eq!(value(&timer), expected);
+
+        expected[4] = 0xc0;
+        expected.splice(8..8, [0, 0, 0, 10]);
+        assert_eq!(value(&Timer { checksum: 10.try_into().ok(), ..timer }), expected);
     }
 }

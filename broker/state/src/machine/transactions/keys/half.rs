@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! key    20 | transaction 8
-//! value  topic id 4 | queue 4 | position 8 | length 4 | tag hash 8 | born 8 | next check 8
-//!        | checks 4 | parked 1 | keys: count 1, hash 8 each | client, to the end
+//! value  topic id 4 | queue 4 [| CRC-32 4] | position 8 | length 4 | tag hash 8 | born 8
+//!        | next check 8 | checks 4 | parked 1 | keys: count 1, hash 8 each | client, to the end
 //! ```
 //! Written by AppendHalf, rewritten by CheckTransactions and ParkTransactions, deleted by
-//! EndTransaction.
+//! EndTransaction. The second bit of the queue field (feature level 12) indicates the checksum.
 
 use std::ops::ControlFlow;
 
@@ -14,6 +14,7 @@ use bytes::{Buf, BufMut, TryGetError};
 use commitlog::position::LogOffset;
 use proto::{ClientId, QueueId, Timestamp};
 
+use crate::machine::queues::keys::consume_queue::{self, Checksum};
 use crate::store::{self, Batch, Error, Family, Kv, TopicId, corrupt};
 
 /// The stored message of an unresolved transaction.
@@ -25,6 +26,7 @@ pub struct Half {
     /// Position of the `v2.Message` in the log.
     pub position: LogOffset,
     pub len: u32,
+    pub checksum: Checksum,
     pub tag_hash: u64,
     /// When it was stored, in log time.
     pub born: Timestamp,
@@ -83,9 +85,9 @@ fn parse_key(key: &[u8]) -> Option<u64> {
 
 fn value(half: &Half) -> Vec<u8> {
     let client = half.client.as_str();
-    let mut out = Vec::with_capacity(58 + 8 * half.key_hashes.len() + client.len());
+    let mut out = Vec::with_capacity(62 + 8 * half.key_hashes.len() + client.len());
     out.put_u32(half.topic.0);
-    out.put_u32(half.queue.0);
+    consume_queue::put_queue_and_checksum(&mut out, half.queue.0, half.checksum);
     out.put_u64(half.position.0);
     out.put_u32(half.len);
     out.put_u64(half.tag_hash);
@@ -104,9 +106,14 @@ fn value(half: &Half) -> Vec<u8> {
 fn parse_value(mut value: &[u8]) -> Result<Half, &'static str> {
     let early = |_: TryGetError| "value is truncated";
     let input = &mut value;
+    let topic = TopicId(input.try_get_u32().map_err(early)?);
+    let (queue, checksum) =
+        consume_queue::take_queue_and_checksum(input).ok_or("value is truncated")?;
+
     Ok(Half {
-        topic: TopicId(input.try_get_u32().map_err(early)?),
-        queue: QueueId(input.try_get_u32().map_err(early)?),
+        topic,
+        queue: QueueId(queue),
+        checksum,
         position: LogOffset(input.try_get_u64().map_err(early)?),
         len: input.try_get_u32().map_err(early)?,
         tag_hash: input.try_get_u64().map_err(early)?,
@@ -140,9 +147,10 @@ mod tests {
         ) -> Half {
             Half {
                 topic: TopicId(place.0),
-                queue: QueueId(place.1),
+                queue: QueueId(place.1 % crate::machine::base::limits::QUEUES),
                 position: LogOffset(place.2),
                 len: place.3,
+                checksum: (checks % 3).try_into().ok(),
                 tag_hash: n[0],
                 born: Timestamp(n[1]),
                 next_check: Timestamp(n[2]),
@@ -175,6 +183,7 @@ mod tests {
             queue: QueueId(2),
             position: LogOffset(3),
             len: 4,
+            checksum: None,
             tag_hash: 5,
             born: Timestamp(6),
             next_check: Timestamp(7),
@@ -191,5 +200,9 @@ mod tests {
         expected.extend(9_u64.to_be_bytes());
         expected.push(b'c');
         assert_eq!(value(&half), expected);
+
+        expected[4] = 0x40;
+        expected.splice(8..8, [0, 0, 0, 10]);
+        assert_eq!(value(&Half { checksum: 10.try_into().ok(), ..half }), expected);
     }
 }
