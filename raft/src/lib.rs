@@ -81,6 +81,7 @@ pub use membership::change::{
 pub use membership::node::{DiskSpace, Member, NodeId, Role, RoleKind};
 pub use network::releases::Incompatibility;
 pub use platform::{Platform, Port};
+pub use proposal::Batching;
 pub use read::barrier::ReadTicket;
 pub use replica::empty::EmptyNode;
 pub use replica::group::Group;

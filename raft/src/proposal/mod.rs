@@ -40,6 +40,19 @@ thread_local! {
     static TOGETHER: Cell<usize> = const { Cell::new(0) };
 }
 
+/// Whether a command may wait a few milliseconds, to share its entry with others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Batching {
+    /// It ends any such wait.
+    Immediate,
+    /// It stores the requests of this many producers.
+    Sends(usize),
+    /// A small command whose client waits for it, and probably sends another one then.
+    Small,
+    /// No client waits for it, so it joins any wait, and never causes or ends one.
+    Unawaited,
+}
+
 /// The pending proposals.
 #[derive(Debug)]
 pub(crate) struct Proposals {
@@ -85,23 +98,23 @@ impl Proposals {
         std::ptr::from_ref(self).addr()
     }
 
-    /// Proposes one command, which stores the requests of `sends` producers, and awaits its outcome.
+    /// Proposes one command, and awaits its outcome.
     pub(crate) async fn propose(
         &self,
         parts: Vec<Bytes>,
-        sends: usize,
+        batching: Batching,
         deadline: Instant,
     ) -> Result<AnyOutcome, ProposeError> {
         let early_deadline = Instant::now() + Duration::from_millis(300);
         let deadline = if Bug::B26.is_injected() { deadline.min(early_deadline) } else { deadline };
         let (ack, outcome) = oneshot::channel();
-        let is_single = sends > 0 && TOGETHER.get() != self.address();
-        let ticket = self.update(|batcher| {
-            if is_single {
-                batcher.offer_single(parts, ack)
-            } else {
-                batcher.offer(parts, sends, ack)
-            }
+        let is_single = TOGETHER.get() != self.address();
+        let ticket = self.update(|batcher| match batching {
+            Batching::Immediate => batcher.offer(parts, 0, ack),
+            Batching::Sends(_) if is_single => batcher.offer_single(parts, ack),
+            Batching::Sends(sends) => batcher.offer(parts, sends, ack),
+            Batching::Small => batcher.offer_small(parts, ack),
+            Batching::Unawaited => batcher.offer_unawaited(parts, ack),
         });
         let ticket = ticket.map_err(|declined| self.error(declined))?;
         match tokio::time::timeout_at(deadline, outcome).await {

@@ -35,8 +35,8 @@ use crate::read::barrier::{NotConfirmed, ReadTicket};
 use crate::runtimes::{Runtimes, run_on};
 use crate::snapshot::send::PinnedFiles;
 use crate::{
-    Change, ChangeError, ChangeOutcome, Config, DiskSpace, DrainError, Error, Member, NodeId,
-    ProposeError, Reader, Replication, Role, SnapshotFiles, StateMachine, Status,
+    Batching, Change, ChangeError, ChangeOutcome, Config, DiskSpace, DrainError, Error, Member,
+    NodeId, ProposeError, Reader, Replication, Role, SnapshotFiles, StateMachine, Status,
 };
 
 /// Bytes per read of a segment.
@@ -162,22 +162,21 @@ impl<O: Send + 'static> Group<O> {
     /// `deadline` the error is `Overloaded` if the command was not yet proposed, otherwise
     /// `Unknown`.
     pub async fn propose(&self, parts: Vec<Bytes>, deadline: Instant) -> Result<O, ProposeError> {
-        self.propose_sends(parts, 0, deadline).await
+        self.propose_as(parts, Batching::Immediate, deadline).await
     }
 
-    /// Like [`Group::propose`], for a command that stores this many producers' sends. Its entry may
-    /// linger for more.
+    /// Like [`Group::propose`], for a command whose entry may linger for others.
     ///
     /// # Errors
     /// As [`Group::propose`].
-    pub async fn propose_sends(
+    pub async fn propose_as(
         &self,
         parts: Vec<Bytes>,
-        sends: usize,
+        batching: Batching,
         deadline: Instant,
     ) -> Result<O, ProposeError> {
         self.inner.check_leader()?;
-        let outcome = self.inner.proposals.propose(parts, sends, deadline.into()).await?;
+        let outcome = self.inner.proposals.propose(parts, batching, deadline.into()).await?;
         Ok(*outcome.downcast().expect("a group has one state machine"))
     }
 

@@ -14,6 +14,7 @@ use proto::classic::request::Operation;
 use proto::classic::{self, Request, Response};
 use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId, v2};
+use raft::Batching;
 
 use super::classic_sends::{parse_queue as queue, store_batch};
 use super::{adapter::BrokerAdapter, status};
@@ -70,6 +71,7 @@ impl BrokerAdapter {
             Some(_) | None => None,
         };
         let is_poll = matches!(rpc, Some(Rpc::Pull | Rpc::Receive));
+        let offset_before = reader.is_tool.then(|| offset_before(&self.broker, &request)).flatten();
         // The access point may learn of a change of users later than this leader.
         let revoked = async {
             match caller.access.as_ref().filter(|_| is_poll && caller.hop) {
@@ -96,7 +98,7 @@ impl BrokerAdapter {
             let code = status.map_or(0, |status| status.code);
             self.broker.replica.metrics.call_completed(REMOTING, rpc, code, start.elapsed());
         }
-        response
+        response.map(|response| Response { offset_before, ..response })
     }
 }
 
@@ -214,9 +216,11 @@ async fn run(
             let id =
                 TransactionId { broker: broker.name().clone(), number: end.number }.to_string();
             let verdict = if end.commit { Verdict::Commit } else { Verdict::Rollback };
+            let topic = end.topic.parse()?;
+            // A classic producer's request is one-way.
             broker
                 .transactions
-                .end_transaction(&end.topic.parse()?, &id, Some(verdict), deadline)
+                .end_transaction(&topic, &id, Some(verdict), Batching::Unawaited, deadline)
                 .await?;
         }
         Operation::Recall(recall) => {
@@ -278,6 +282,16 @@ async fn run(
         Operation::GroupsOf(topic) => response.groups = groups_of(broker, &topic.parse()?),
     }
     Ok(response)
+}
+
+/// For the audit record of a commit.
+fn offset_before(broker: &Broker, request: &Request) -> Option<classic::OffsetBefore> {
+    let Some(Operation::Commit(commit)) = &request.operation else { return None };
+    let group = commit.group.parse().ok()?;
+    let queue = broker.catalog.physical_queue(queue(commit.queue.as_ref()).ok()?).ok()?;
+
+    let offset = broker.view().committed_offset(&group, &queue.topic, queue.id);
+    Some(classic::OffsetBefore { offset: offset.map(|offset| offset.0) })
 }
 
 fn refused_commit(doubt: Doubt) -> Response {

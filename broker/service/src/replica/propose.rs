@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use commitlog::Bug;
 use proto::clock::wall_now;
-use raft::{Group, ReadTicket};
+use raft::{Batching, Group, ReadTicket};
 
 use super::{Replica, error::Error};
 use crate::machine::{Command, KeyedSend, Outcome, PlacedSend, level_of};
@@ -23,6 +23,16 @@ impl Replica {
         self.submit(command.encode(), deadline).await
     }
 
+    /// Like [`Self::propose`], for a command that may wait briefly to share its entry.
+    pub(crate) async fn propose_as(
+        &self,
+        command: &Command,
+        batching: Batching,
+        deadline: Instant,
+    ) -> Result<Outcome, Error> {
+        self.submit_as(command.encode(), batching, deadline).await
+    }
+
     /// Like [`Self::propose`], for an encoded command. Its order in the log is fixed when the
     /// future is first polled.
     pub(crate) async fn submit(
@@ -30,15 +40,14 @@ impl Replica {
         parts: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<Outcome, Error> {
-        self.submit_sends(parts, 0, deadline).await
+        self.submit_as(parts, Batching::Immediate, deadline).await
     }
 
-    /// Like [`Self::submit`], for a command that stores this many sends. Its entry
-    /// may wait briefly for those of other producers.
-    pub(crate) async fn submit_sends(
+    /// Like [`Self::propose_as`], for an encoded command.
+    pub(crate) async fn submit_as(
         &self,
         parts: Vec<Bytes>,
-        sends: usize,
+        batching: Batching,
         deadline: Instant,
     ) -> Result<Outcome, Error> {
         let needed = level_of(parts[0][0]);
@@ -46,7 +55,7 @@ impl Replica {
         if needed > level {
             return Err(Error::Level { needed, level });
         }
-        propose_sends(&self.group, &self.settings.fault, parts, sends, deadline).await
+        propose_as(&self.group, &self.settings.fault, parts, batching, deadline).await
     }
 
     pub(crate) async fn administer(
@@ -85,21 +94,21 @@ pub(crate) async fn propose(
     parts: Vec<Bytes>,
     deadline: Instant,
 ) -> Result<Outcome, Error> {
-    propose_sends(group, fault, parts, 0, deadline).await
+    propose_as(group, fault, parts, Batching::Immediate, deadline).await
 }
 
-async fn propose_sends(
+async fn propose_as(
     group: &Group<Outcome>,
     fault: &Fault,
     parts: Vec<Bytes>,
-    sends: usize,
+    batching: Batching,
     deadline: Instant,
 ) -> Result<Outcome, Error> {
     // A fault names the send itself.
     let tag = parts[0][usize::from(matches!(parts[0][0], PlacedSend::TAG | KeyedSend::TAG))];
     fault.before(tag).await;
     let deadline = proposal_deadline(deadline);
-    let outcome = group.propose_sends(parts, sends, deadline).await?;
+    let outcome = group.propose_as(parts, batching, deadline).await?;
     fault.after(tag).await;
     match outcome {
         Outcome::Rejected(rejection) => Err(rejection.into()),

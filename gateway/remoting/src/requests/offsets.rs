@@ -4,7 +4,7 @@ use gateway_core::status::remoting::Rejection;
 use proto::{
     BrokerName, ConsumerGroup, Queue, QueueId, QueueOffset,
     acl::Actions,
-    classic::{self, Response, commit::Rewind, request::Operation},
+    classic::{self, OffsetBefore, Response, commit::Rewind, request::Operation},
     hop_rpc::Reader,
     remoting::{self, Frame, Header},
     users::Permission,
@@ -117,16 +117,28 @@ pub(crate) async fn update(call: &mut Call, change: Option<Change>) -> Outcome {
     });
     let is_consumer =
         has_pulled || call.server.clients.is_member(call.connection.id, key.group.as_str());
+
+    let call = &*call;
+    let commit = async {
+        let mut before = None;
+        let outcome = store(call, &key, offset, is_consumer, &mut before).await;
+        (outcome, before)
+    };
     if is_awaited(&call.frame) && !is_consumer {
-        let commit = Box::pin(store(call, &key, offset, is_consumer));
         return Box::pin(commit_audit::audited(call, &key, offset, commit)).await;
     }
-    store(call, &key, offset, is_consumer).await
+    commit.await.0
 }
 
 /// The first call to the leader can only advance the offset, so it is harmless if it is repeated or
-/// arrives late. A second call moves the offset back.
-async fn store(call: &Call, key: &CursorKey, offset: u64, is_consumer: bool) -> Outcome {
+/// arrives late. A second call moves the offset back. For a tool, `before` gets the former offset.
+async fn store(
+    call: &Call,
+    key: &CursorKey,
+    offset: u64,
+    is_consumer: bool,
+    before: &mut Option<OffsetBefore>,
+) -> Outcome {
     let is_awaited = is_awaited(&call.frame);
     let mut reader = call.connection.identity.reader(&key.group);
     reader.is_tool = is_awaited && !is_consumer;
@@ -138,7 +150,10 @@ async fn store(call: &Call, key: &CursorKey, offset: u64, is_consumer: bool) -> 
     });
 
     let commit = |rewind| commit_at_leader(call, key, offset, rewind, reader);
-    let mut stored = commit(Rewind::Never).await?;
+    let response = commit(Rewind::Never).await?;
+    *before = response.offset_before;
+    let mut stored = check_commit(call, key, response, reader)?;
+
     // A tool may replace a reset, and a consumer must follow it.
     let needs_rewind =
         if stored.moved { is_awaited && !is_consumer } else { stored.offset() > offset };
@@ -147,7 +162,8 @@ async fn store(call: &Call, key: &CursorKey, offset: u64, is_consumer: bool) -> 
             // The client has given up, and may have committed more over another connection.
             return Err(Rejection::failed("the connection closed before the offset went back"));
         }
-        stored = commit(if is_consumer { Rewind::Always } else { Rewind::IfIdle }).await?;
+        let response = commit(if is_consumer { Rewind::Always } else { Rewind::IfIdle }).await?;
+        stored = check_commit(call, key, response, reader)?;
     }
     if stored.moved {
         return Err(Rejection::invalid(format!(
@@ -173,8 +189,16 @@ async fn commit_at_leader(
         offset,
         rewind: rewind.into(),
     });
-    let mut response =
-        call.server.leaders.call_as_reader(&call.caller, broker, commit, reader).await?;
+    call.server.leaders.call_as_reader(&call.caller, broker, commit, reader).await
+}
+
+/// Turns the leader's refusal into a rejection.
+fn check_commit(
+    call: &Call,
+    key: &CursorKey,
+    mut response: Response,
+    reader: Reader,
+) -> Result<Response, Rejection> {
     let Err(rejection) = Rejection::check(response.status.take()) else { return Ok(response) };
 
     // A consumer with a full buffer does not pull, so only a request can send it back.

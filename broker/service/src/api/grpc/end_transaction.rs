@@ -21,7 +21,10 @@ impl BrokerAdapter {
             let verdict = verdict_of(request.resolution)?;
             let id = &request.transaction_id;
             let deadline = caller.deadline;
-            self.broker.transactions.end_transaction(&topic, id, verdict, deadline).await
+            self.broker
+                .transactions
+                .end_transaction(&topic, id, verdict, raft::Batching::Immediate, deadline)
+                .await
         };
         let response = match outcome.await {
             Ok(()) => Ok(status::ok()),

@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use raft::Batching;
+
 use super::DeadLetterOps;
 use crate::machine::dead_letters::{FailureCommand, WithMessage};
 use crate::machine::{Command, Outcome, Rejection};
@@ -14,10 +16,13 @@ impl DeadLetterOps {
         failure: FailureCommand,
         deadline: Instant,
     ) -> Result<Outcome, Error> {
+        let is_send_back = matches!(failure, FailureCommand::SendBack(_));
+        let batching = if is_send_back { Batching::Small } else { Batching::Immediate };
+
         loop {
             let command =
                 self.view.fetching(deadline, || self.command_for(failure.clone())).await?;
-            match self.replica.propose(&command, deadline).await {
+            match self.replica.propose_as(&command, batching, deadline).await {
                 // It was offloaded meanwhile.
                 Err(Error::Rejected(Rejection::NeedsMessage))
                     if !matches!(command, Command::WithMessage(_)) => {}

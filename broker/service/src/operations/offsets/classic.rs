@@ -6,6 +6,7 @@ use proto::classic::Response;
 use proto::classic::commit::Rewind;
 use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, remoting};
+use raft::Batching;
 use tokio::time::timeout_at;
 
 use super::{OffsetOps, commit::OffsetSpec};
@@ -52,7 +53,8 @@ impl OffsetOps {
         self.await_deferred_commit(&group, &topic, queue, deadline).await?;
         // Its own entry confirms a commit that advances, and the state machine checks it again.
         if self.committed_before(&commit).is_some_and(|committed| committed < offset) {
-            match self.replica.propose(&Command::CommitOffset(commit.clone()), deadline).await {
+            let command = Command::CommitOffset(commit.clone());
+            match self.replica.propose_as(&command, Batching::Small, deadline).await {
                 Ok(_) => {
                     self.pulled.note_progress(&group, &Queue { topic, id: queue });
                     return at(offset, false);
@@ -91,7 +93,7 @@ impl OffsetOps {
             },
             Some(_) | None => Command::CommitOffset(commit),
         };
-        match self.replica.propose(&command, deadline).await {
+        match self.replica.propose_as(&command, Batching::Small, deadline).await {
             // A higher offset is that of a commit which counts as later.
             Ok(_) => at(offset, false),
             Err(Error::Rejected(Rejection::OffsetReset { to })) => at(to, true),

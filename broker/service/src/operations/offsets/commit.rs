@@ -7,6 +7,7 @@ use commitlog::Bug;
 use parking_lot::Mutex;
 use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic};
+use raft::Batching;
 
 use super::{Doubt, OffsetOps};
 use crate::machine::{Command, CommitOffset, Outcome, Rejection};
@@ -41,7 +42,11 @@ impl OffsetOps {
             self.note_doubted_commit(&commit, reader, doubt);
             return Err(Rejection::OffsetReset { to: resume_at }.into());
         }
-        match self.replica.propose(&Command::CommitOffset(commit), deadline).await? {
+        match self
+            .replica
+            .propose_as(&Command::CommitOffset(commit), Batching::Small, deadline)
+            .await?
+        {
             Outcome::OffsetCommitted { offset } => Ok(offset),
             other => unexpected(&other),
         }

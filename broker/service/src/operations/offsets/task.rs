@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Instant};
 
 use futures::{StreamExt, stream};
 use proto::ErrorChain;
+use raft::Batching;
 
 use super::OffsetOps;
 use crate::machine::{Command, CommitOffset};
@@ -26,7 +27,10 @@ async fn commit(ops: &OffsetOps, commit: CommitOffset, deadline: Instant) {
     // Without an offset, the group or the topic was deleted meanwhile.
     let committed = ops.view.committed_offset(&commit.group, &commit.topic, commit.queue);
     if committed.is_some_and(|committed| committed < commit.offset)
-        && let Err(error) = ops.replica.propose(&Command::CommitOffset(commit), deadline).await
+        && let Err(error) = ops
+            .replica
+            .propose_as(&Command::CommitOffset(commit), Batching::Unawaited, deadline)
+            .await
     {
         tracing::debug!(error = %ErrorChain(&error), "failed to commit the offset of a pull");
     }

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use commitlog::Bug;
 use proto::v2::MessageType;
+use raft::Batching;
 
 use super::SendOps;
 use super::command::{Draft, stored_elsewhere};
@@ -47,11 +48,15 @@ impl SendOps {
             return Box::pin(self.submit_apart([first, command], deadline)).await;
         }
 
-        let sends = if draft.source == Source::Import { 0 } else { draft.requests() };
+        let batching = if draft.source == Source::Import {
+            Batching::Immediate
+        } else {
+            Batching::Sends(draft.requests())
+        };
         let parts = command.encode();
         drop(command);
 
-        Ok(self.replica.submit_sends(parts, sends, deadline).await?.into_stored()?)
+        Ok(self.replica.submit_as(parts, batching, deadline).await?.into_stored()?)
     }
 
     /// B27: stores a batch with two commands.

@@ -3,6 +3,7 @@
 use std::{str::FromStr, time::Instant};
 
 use proto::{Topic, TransactionId, v2};
+use raft::Batching;
 
 use super::TransactionOps;
 use crate::machine::base::trace::{Event, Kind};
@@ -29,6 +30,7 @@ impl TransactionOps {
         topic: &Topic,
         id: &str,
         verdict: Option<Verdict>,
+        batching: Batching,
         deadline: Instant,
     ) -> Result<(), Error> {
         self.replica.leading()?;
@@ -43,7 +45,7 @@ impl TransactionOps {
                 return Err(Rejection::TransactionNotFound.into());
             }
         }
-        self.end(number, verdict, Resolver::Producer, deadline).await
+        self.end(number, verdict, Resolver::Producer, batching, deadline).await
     }
 
     /// Resolves a transaction, parked or not, for an administrator.
@@ -55,7 +57,7 @@ impl TransactionOps {
     ) -> Result<(), Error> {
         self.replica.leading()?;
         let number = self.own_transaction(id)?;
-        self.end(number, verdict, Resolver::Administrator, deadline).await?;
+        self.end(number, verdict, Resolver::Administrator, Batching::Immediate, deadline).await?;
         tracing::info!(id, ?verdict, "transaction resolved by an administrator");
         Ok(())
     }
@@ -65,12 +67,13 @@ impl TransactionOps {
         transaction: u64,
         verdict: Verdict,
         by: Resolver,
+        batching: Batching,
         deadline: Instant,
     ) -> Result<(), Error> {
         let pending = self.view.transaction(transaction);
         let end = Command::EndTransaction(EndTransaction { transaction, verdict, by });
         let event = pending.as_ref().and_then(|half| self.end_event(half, verdict, by));
-        let outcome = self.replica.propose(&end, deadline).await?;
+        let outcome = self.replica.propose_as(&end, batching, deadline).await?;
 
         // Only the trace and the metrics are left. This node may not have applied the half message before.
         let Some(half) = pending else { return Ok(()) };
