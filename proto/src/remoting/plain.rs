@@ -1,16 +1,17 @@
 //! Writes the stored form of a plain message straight from its request.
 //!
-//! A message is plain if it is sent alone and its properties ask nothing of the broker: no delay,
-//! transaction, priority, ordering key, retry or reply. [`Envelope::message`] converts every
-//! message, and gives the same result for a plain one.
+//! A message is plain if its properties ask nothing of the broker: no delay, transaction, priority,
+//! ordering key, retry or reply. [`Envelope::message`] converts every message, and gives the same
+//! result for a plain one.
 
 use std::{net::SocketAddr, ops::Range};
 
 use bytes::Bytes;
 use prost::encoding::{self, WireType, encode_key, encode_varint};
 
-use super::{PROPERTIES_BYTES, properties, retrying_group, send::Envelope};
-use crate::{MessageId, Topic, message, tag_hash};
+use super::send::{BatchItem, Envelope, split_batch};
+use super::{PROPERTIES_BYTES, properties, retrying_group};
+use crate::{MessageId, Topic, hop_rpc::PlainSummary, message, tag_hash};
 
 /// A message with more properties or keys than this is not plain.
 const MAX_PROPERTIES: usize = 24;
@@ -36,6 +37,15 @@ impl PlainMessage {
     pub fn id(&self) -> &str {
         self.bytes.get(self.id.clone()).and_then(|id| str::from_utf8(id).ok()).unwrap_or_default()
     }
+
+    pub fn summary(&self) -> PlainSummary {
+        PlainSummary {
+            body_bytes: self.body_len as u64,
+            tag_hash: self.tag_hash,
+            key_hashes: self.key_hashes.clone(),
+            id_hash: tag_hash(self.id()),
+        }
+    }
 }
 
 /// Encodes the plain messages of one connection, and keeps the fields that repeat.
@@ -46,6 +56,15 @@ pub struct PlainEncoder {
 }
 
 impl PlainEncoder {
+    /// The messages of a batch; `None` unless it has several, and all are plain and valid.
+    pub fn encode_batch(&mut self, envelope: &Envelope, input: Bytes) -> Option<Vec<PlainMessage>> {
+        let items = split_batch(input).ok().filter(|items| items.len() > 1)?;
+        let encode = |BatchItem { flag, body, text }| {
+            self.encode(envelope, flag, str::from_utf8(&text).ok()?, &body)
+        };
+        items.into_iter().map(encode).collect()
+    }
+
     /// The message with this flag, property text and body; `None` unless it is plain and valid.
     pub fn encode(
         &mut self,
@@ -212,6 +231,32 @@ mod tests {
             assert_eq!(plain.bytes, general.encode_to_vec());
         }
         assert!(encoder.encode(&envelope("%RETRY%g", 0), 0, text, b"body").is_none());
+    }
+
+    #[test]
+    fn a_batch_is_plain_only_if_each_of_its_messages_is() {
+        let batch = |texts: [&str; 2]| {
+            let mut input = Vec::new();
+            for (flag, text) in (1_i32..).zip(texts) {
+                input.extend(
+                    [0; 12].into_iter().chain(flag.to_be_bytes()).chain([0, 0, 0, 1, b'x']),
+                );
+                input.extend(u16::try_from(text.len()).unwrap().to_be_bytes());
+                input.extend(text.bytes());
+            }
+            Bytes::from(input)
+        };
+        let envelope = envelope("orders", 0);
+        let mut encoder = PlainEncoder::default();
+
+        let input = batch(["UNIQ_KEY\x01A", "UNIQ_KEY\x01B\x02KEYS\x01k"]);
+        let plain = encoder.encode_batch(&envelope, input.clone()).unwrap();
+        let decoded = plain.into_iter().map(|plain| Message::decode(plain.bytes).unwrap());
+        assert_eq!(Vec::from_iter(decoded), envelope.batch(input).unwrap());
+
+        for other in ["", "UNIQ_KEY\x01B\x02DELAY\x011"] {
+            assert!(encoder.encode_batch(&envelope, batch(["UNIQ_KEY\x01A", other])).is_none());
+        }
     }
 
     proptest! {

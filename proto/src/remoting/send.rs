@@ -52,31 +52,15 @@ impl Envelope {
         self.nth(0, flag, text, body)
     }
 
-    /// The messages of a batch, each of which is
-    ///
-    /// ```text
-    /// size 4 | magic 4 | CRC 4 | flag 4 | length 4 | body | length 2 | properties
-    /// ```
+    /// The messages of a batch.
     ///
     /// # Errors
     /// See [`InvalidSend`].
-    pub fn batch(&self, mut input: Bytes) -> Result<Vec<Message>, InvalidSend> {
-        fn take(input: &mut Bytes, length: usize) -> Result<Bytes, InvalidSend> {
-            (length <= input.len()).then(|| input.split_to(length)).ok_or(InvalidSend::Truncated)
-        }
-        let mut messages = Vec::new();
-        while !input.is_empty() {
-            if messages.len() == limits::CLASSIC_BATCH {
-                return Err(InvalidSend::TooManyMessages);
-            }
-            let mut head = take(&mut input, 20)?.slice(12..);
-            let flag = head.get_i32();
-            let body = take(&mut input, head.get_u32() as usize)?;
-            let length = take(&mut input, 2)?.get_u16();
-            let text = take(&mut input, length.into())?;
-            messages.push(self.nth(messages.len(), flag, &String::from_utf8_lossy(&text), body)?);
-        }
-        Ok(messages)
+    pub fn batch(&self, input: Bytes) -> Result<Vec<Message>, InvalidSend> {
+        let convert = |(nth, BatchItem { flag, body, text })| {
+            self.nth(nth, flag, &String::from_utf8_lossy(&text), body)
+        };
+        split_batch(input)?.into_iter().enumerate().map(convert).collect()
     }
 
     pub(super) fn compression(&self) -> i32 {
@@ -145,6 +129,40 @@ impl Envelope {
         }
         Ok(Message { system_properties: Some(system), classic: Some(classic), ..message })
     }
+}
+
+/// A message of a batch, as it was sent.
+pub(super) struct BatchItem {
+    pub(super) flag: i32,
+    pub(super) body: Bytes,
+    /// Its properties.
+    pub(super) text: Bytes,
+}
+
+/// Each message of a batch is
+///
+/// ```text
+/// size 4 | magic 4 | CRC 4 | flag 4 | length 4 | body | length 2 | properties
+/// ```
+pub(super) fn split_batch(mut input: Bytes) -> Result<Vec<BatchItem>, InvalidSend> {
+    fn take(input: &mut Bytes, length: usize) -> Result<Bytes, InvalidSend> {
+        (length <= input.len()).then(|| input.split_to(length)).ok_or(InvalidSend::Truncated)
+    }
+
+    let mut items = Vec::new();
+    while !input.is_empty() {
+        if items.len() == limits::CLASSIC_BATCH {
+            return Err(InvalidSend::TooManyMessages);
+        }
+
+        let mut head = take(&mut input, 20)?;
+        head.advance(12);
+        let flag = head.get_i32();
+        let body = take(&mut input, head.get_u32() as usize)?;
+        let length = take(&mut input, 2)?.get_u16();
+        items.push(BatchItem { flag, body, text: take(&mut input, length.into())? });
+    }
+    Ok(items)
 }
 
 /// The id of a message that was sent without one. `send_id` is its request's nonce plus its position.

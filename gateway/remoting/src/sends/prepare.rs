@@ -12,7 +12,6 @@ use proto::{
         self, Header, PlainEncoder, PlainMessage, properties, routes::TEMPLATE_TOPIC,
         send::Envelope,
     },
-    tag_hash,
     v2::MessageType,
 };
 
@@ -40,7 +39,13 @@ pub(crate) struct Prepared {
 #[derive(Debug)]
 pub(super) enum Content {
     Plain(PlainMessage),
-    Other { send: classic::Send, id: Option<String>, cancels: bool },
+    Other {
+        send: classic::Send,
+        id: Option<String>,
+        cancels: bool,
+        /// Empty unless it is a batch of plain messages.
+        summaries: Vec<PlainSummary>,
+    },
 }
 
 impl Content {
@@ -71,15 +76,15 @@ impl Content {
     }
 
     pub(super) fn to_round_send(&self) -> RoundSend {
-        let mut send = RoundSend { send: Some(self.to_wire()), ..Default::default() };
-        if let Self::Plain(message) = self {
-            let summary = send.plain.insert(PlainSummary::default());
-            summary.body_bytes = message.body_len as u64;
-            summary.tag_hash = message.tag_hash;
-            summary.key_hashes.clone_from(&message.key_hashes);
-            summary.id_hash = tag_hash(message.id());
+        let send = Some(self.to_wire());
+        match self {
+            Self::Plain(message) => {
+                RoundSend { send, plain: Some(message.summary()), plain_batch: Vec::new() }
+            }
+            Self::Other { summaries, .. } => {
+                RoundSend { send, plain: None, plain_batch: summaries.clone() }
+            }
         }
-        send
     }
 }
 
@@ -138,7 +143,10 @@ impl Preparer {
         // The C++ client writes 1.
         let is_batch = matches!(text("batch", "m"), "true" | "1");
         let content = if header.code == SEND_BATCH_MESSAGE || is_batch {
-            other(envelope.batch(body)?)?
+            match self.encoder.encode_batch(&envelope, body.clone()) {
+                Some(messages) => plain_batch(&messages, own, envelope.nonce),
+                None => other(envelope.batch(body)?)?,
+            }
         } else {
             let flag = number("flag", "h")?;
             match self.encoder.encode(&envelope, flag, own, &body) {
@@ -180,15 +188,33 @@ fn other_content(
     nonce: u128,
     max_reconsume_times: Option<i32>,
 ) -> Result<Content, Rejection> {
-    let id = properties::parse(own).find(|(name, _)| *name == properties::UNIQ_KEY);
-    let mut id = id.map(|(_, id)| id.to_owned());
+    let mut id = request_id(own);
     if let [only] = &mut messages[..] {
         register_producer(call, producer_group, only)?;
         id = id.or_else(|| Some(only.system_properties.as_ref()?.message_id.clone()));
     }
     let messages = messages.iter().map(|message| message.encode_to_vec().into()).collect();
-    let cancels = own.contains(properties::TIMER_DEL_UNIQKEY);
-    Ok(Content::Other { send: wire_send(nonce, messages, max_reconsume_times), id, cancels })
+    let send = wire_send(nonce, messages, max_reconsume_times);
+    Ok(Content::Other { send, id, cancels: cancels(own), summaries: Vec::new() })
+}
+
+fn plain_batch(messages: &[PlainMessage], own: &str, nonce: u128) -> Content {
+    let encoded = messages.iter().map(|message| message.bytes.clone()).collect();
+    Content::Other {
+        send: wire_send(nonce, encoded, None),
+        id: request_id(own),
+        cancels: cancels(own),
+        summaries: messages.iter().map(PlainMessage::summary).collect(),
+    }
+}
+
+fn request_id(own: &str) -> Option<String> {
+    let id = properties::parse(own).find(|(name, _)| *name == properties::UNIQ_KEY);
+    id.map(|(_, id)| id.to_owned())
+}
+
+fn cancels(own: &str) -> bool {
+    own.contains(properties::TIMER_DEL_UNIQKEY)
 }
 
 /// The queue of a send with a negative queue id, which leaves the choice to the broker.

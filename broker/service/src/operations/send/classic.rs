@@ -25,7 +25,7 @@ impl SendOps {
         &self,
         destination: &'a Destination,
         client: Option<ClientId>,
-        RoundSend { send, plain, .. }: RoundSend,
+        RoundSend { send, plain, plain_batch }: RoundSend,
     ) -> Result<(Submission<'a>, SendDetails), Error> {
         let mut send = send.unwrap_or_default();
         let target = &destination.target;
@@ -42,6 +42,25 @@ impl SendOps {
             let messages =
                 vec![plain_message(destination.queue.id, summary, send.messages.remove(0), nonce)];
             let submission = Submission { target, source: Source::Plain, client, messages };
+            return Ok((submission, SendDetails::default()));
+        }
+
+        let batch_bytes = plain_batch.iter().map(|summary| summary.body_bytes);
+        if plain_batch.len() == send.messages.len()
+            && (1..=Append::MAX_MESSAGES).contains(&plain_batch.len())
+            && batch_bytes.fold(0, u64::saturating_add) <= max_body
+        {
+            let parts = (0..).zip(plain_batch.into_iter().zip(send.messages));
+            let messages = parts.map(|(position, (summary, bytes))| {
+                let send_id = nonce.map(|nonce| nonce.wrapping_add(position));
+                plain_message(destination.queue.id, summary, bytes, send_id)
+            });
+            let submission = Submission {
+                target,
+                source: Source::Classic,
+                client,
+                messages: messages.collect(),
+            };
             return Ok((submission, SendDetails::default()));
         }
 
