@@ -33,14 +33,14 @@ async fn the_classic_java_client_works_with_tls_users_and_no_topics_created_on_u
     let name_server = secured.cluster.nameservers[0].address.to_string();
     secured.admin("updateTopic -t RMQ_TRACE_TOPIC -w 1").await;
     let more = [
-        "users",
         "recall",
         "compression",
         "broadcastReset",
         "Changing.resubscribe",
         "Changing.brokerRebalance",
     ];
-    let mut scenarios = [&more[..], &classic::SCENARIOS].concat();
+    // Apache's mqadmin has 5 s for its TLS handshake, which a JVM that is still starting may miss.
+    let mut scenarios = [&more[..], &classic::SCENARIOS, &["users"]].concat();
     scenarios.retain(|name| *name != "creation");
     classic::run(&class_path, &name_server, &properties, &scenarios).await;
     secured.cluster.finish().await;
