@@ -23,6 +23,7 @@ const QUICK_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const QUICK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Large enough that flow control does not stall a batch of large messages.
 const WINDOW_BYTES: u32 = 8 << 20;
+const FRAME_BYTES: u32 = 64 << 10;
 
 /// Splits a list such as `a:9876;b:9876` at `;`, as RocketMQ's tools do, and at `,`.
 pub(crate) fn addresses(list: &str) -> Vec<&str> {
@@ -176,7 +177,8 @@ impl Connector {
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES);
+            .initial_connection_window_size(WINDOW_BYTES)
+            .max_frame_size(FRAME_BYTES);
         if self.has_quick_keep_alive {
             endpoint = endpoint
                 .http2_keep_alive_interval(QUICK_KEEP_ALIVE_INTERVAL)

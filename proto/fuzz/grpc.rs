@@ -191,12 +191,14 @@ fn valid_message() -> Bytes {
 /// An accepted filter can be applied, and selects the same after it is printed.
 fn filter(wire: Option<&v2::FilterExpression>) {
     let Ok(filter) = Filter::from_expression(wire) else { return };
-    let matches =
-        |filter: &Filter| filter.read_matching(&valid_message()).map(|matched| matched.is_some());
+    let encoded = valid_message();
+    let message = proto::encoded_message::borrowed::BorrowedMessage::read(&encoded);
+    let message = message.expect("the message is valid");
+    let matches = |filter: &Filter| filter.matches_stored(&message, "");
     let r#type = wire.map_or(0, |wire| wire.r#type);
     let printed = v2::FilterExpression { r#type, expression: filter.to_string() };
     let printed = Filter::from_expression(Some(&printed)).expect("it can be read again");
-    assert_eq!(matches(&printed), Ok(matches(&filter).expect("the message is valid")));
+    assert_eq!(matches(&printed), matches(&filter));
 }
 
 /// An accepted message can be delivered over both protocols, with its body and id.

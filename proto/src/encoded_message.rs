@@ -18,7 +18,7 @@ use prost::{
 };
 use thiserror::Error;
 
-use crate::{Topic, type_hints::TypeHints, v2};
+use crate::{Topic, classic::Classic, type_hints::TypeHints, v2};
 
 /// Fields of [`v2::Message`].
 mod field {
@@ -162,7 +162,7 @@ impl<'a> EncodedMessage<'a> {
         if self.classic.is_empty() {
             return 0;
         }
-        crate::classic::Classic::decode(self.classic).map_or(0, |classic| classic.compression)
+        Classic::decode(self.classic).map_or(0, |classic| classic.compression)
     }
 
     /// Whether a gRPC producer compressed the body.
@@ -229,6 +229,30 @@ impl<'a> EncodedMessage<'a> {
         assert_eq!(out.len(), len);
         Ok(out.into())
     }
+}
+
+/// A copy of an encoded message, whose classic part is changed. Only that part is decoded.
+///
+/// # Errors
+/// The bytes are not a valid message.
+pub fn with_classic_part(
+    mut message: &[u8],
+    change: impl FnOnce(&mut Classic),
+) -> Result<Bytes, Malformed> {
+    const USUAL_GROWTH: usize = 256;
+    let mut out = Vec::with_capacity(message.len() + USUAL_GROWTH);
+    let mut classic = Classic::default();
+    while let Some(Field { number, value, encoded }) = Field::next(&mut message)? {
+        if number == field::CLASSIC {
+            classic.merge(value)?;
+        } else {
+            out.extend_from_slice(encoded);
+        }
+    }
+
+    change(&mut classic);
+    prost::encoding::message::encode(field::CLASSIC, &classic, &mut out);
+    Ok(out.into())
 }
 
 /// Checks what decoding a gRPC producer's message does not, and would make its delivery fail.

@@ -29,6 +29,7 @@ pub mod linger;
 pub mod lite;
 pub mod lookup;
 pub mod message;
+pub mod message_file;
 pub mod mock;
 pub mod name;
 pub mod net;

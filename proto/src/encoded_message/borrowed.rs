@@ -1,6 +1,6 @@
 //! Reads the fields of an encoded message in place, without allocating.
 
-use std::str::from_utf8;
+use std::{ops::Range, str::from_utf8};
 
 use prost::{Message as _, encoding::decode_varint};
 
@@ -15,16 +15,21 @@ mod classic {
     pub(super) const PROPERTIES: u32 = 4;
 }
 
-/// The fields that a pull needs of an encoded [`crate::classic::Message`]. Texts were validated
-/// when the message was sent, and stay bytes.
+/// The fields that pulls, filters and queries need of an encoded [`crate::classic::Message`]. Texts
+/// were validated when the message was sent, and stay bytes.
 #[derive(Debug, Default)]
 pub struct BorrowedMessage<'a> {
     encoded: &'a [u8],
     body: &'a [u8],
     tag: &'a str,
     body_encoding: i32,
+    /// Each of these three spans all occurrences of its field in `encoded`.
+    user_span: Range<usize>,
+    system_span: Range<usize>,
+    classic_span: Range<usize>,
     has_keys: bool,
-    has_user_properties: bool,
+    topic: &'a [u8],
+    dead_letter_queue: &'a [u8],
     queue: u32,
     offset: u64,
     stored: prost_types::Timestamp,
@@ -49,12 +54,21 @@ impl<'a> BorrowedMessage<'a> {
     pub fn read(encoded: &'a [u8]) -> Result<Self, Malformed> {
         let mut message = Self { encoded, ..Self::default() };
         let mut rest = encoded;
-        while let Some(Field { number, value, .. }) = Field::next(&mut rest)? {
+        while let Some(Field { number, value, encoded: whole }) = Field::next(&mut rest)? {
+            let end = encoded.len() - rest.len();
+            let place = end - whole.len()..end;
             match number {
-                field::USER_PROPERTIES => message.has_user_properties = true,
-                field::SYSTEM_PROPERTIES => message.read_system(value)?,
+                field::TOPIC => message.topic = value,
+                field::USER_PROPERTIES => extend(&mut message.user_span, place),
+                field::SYSTEM_PROPERTIES => {
+                    extend(&mut message.system_span, place);
+                    message.read_system(value)?;
+                }
                 field::BODY => message.body = value,
-                field::CLASSIC => message.read_classic(value)?,
+                field::CLASSIC => {
+                    extend(&mut message.classic_span, place);
+                    message.read_classic(value)?;
+                }
                 _ => {}
             }
         }
@@ -80,6 +94,7 @@ impl<'a> BorrowedMessage<'a> {
                 system::QUEUE_OFFSET => self.offset = decode_varint(&mut value)?,
                 system::MESSAGE_GROUP => self.message_group = value,
                 system::TRACE_CONTEXT => self.trace_context = value,
+                system::DEAD_LETTER_QUEUE => self.dead_letter_queue = value,
                 system::LITE_TOPIC => self.lite_topic = value,
                 system::PRIORITY => self.priority = Some(enum_value(value)?),
                 _ => {}
@@ -110,6 +125,43 @@ impl<'a> BorrowedMessage<'a> {
         (!self.tag.is_empty()).then_some(self.tag)
     }
 
+    pub fn message_id(&self) -> &'a [u8] {
+        self.message_id
+    }
+
+    /// Empty if it has none.
+    pub fn message_group(&self) -> &'a [u8] {
+        self.message_group
+    }
+
+    /// The count that its producer sent.
+    pub fn reconsume_times(&self) -> i32 {
+        self.reconsume_times
+    }
+
+    /// The topic that it names.
+    ///
+    /// # Errors
+    /// That field is malformed.
+    pub fn topic(&self) -> Result<v2::Resource, Malformed> {
+        Ok(v2::Resource::decode(self.topic)?)
+    }
+
+    /// Decodes the system properties alone.
+    pub(crate) fn system_properties(&self) -> Result<v2::SystemProperties, Malformed> {
+        let mut system = v2::SystemProperties::default();
+        for part in self.parts(&self.system_span, field::SYSTEM_PROPERTIES) {
+            system.merge(part)?;
+        }
+        Ok(system)
+    }
+
+    /// The first topic of a dead letter that is prepared for delivery; else empty.
+    pub(crate) fn dead_letter_origin(&self) -> &'a [u8] {
+        const TOPIC: u32 = 1;
+        values(self.dead_letter_queue, TOPIC).last().unwrap_or_default()
+    }
+
     /// Whether a producer of either protocol compressed the body.
     pub fn is_compressed(&self) -> bool {
         self.is_gzip() || self.compression != 0
@@ -125,26 +177,36 @@ impl<'a> BorrowedMessage<'a> {
         (QueueId(self.queue), QueueOffset(self.offset), (&self.stored).into())
     }
 
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &'a [u8]> {
-        let encoded = if self.has_keys { self.encoded } else { &[] };
-        values(encoded, field::SYSTEM_PROPERTIES).flat_map(|part| values(part, system::KEYS))
+    pub fn keys(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let span = if self.has_keys { &self.system_span } else { &(0..0) };
+        self.parts(span, field::SYSTEM_PROPERTIES).flat_map(|part| values(part, system::KEYS))
     }
 
-    pub(crate) fn user_properties(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
-        let encoded = if self.has_user_properties { self.encoded } else { &[] };
-        values(encoded, field::USER_PROPERTIES).map(map_entry)
+    pub(crate) fn user_properties(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
+        self.parts(&self.user_span, field::USER_PROPERTIES).map(map_entry)
     }
 
     /// Whether a classic producer sent it.
     pub(crate) fn is_classic(&self) -> bool {
-        values(self.encoded, field::CLASSIC).next().is_some()
+        !self.classic_span.is_empty()
     }
 
     /// The properties whose names RocketMQ reserves.
-    pub(crate) fn reserved_properties(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
-        let parts = values(self.encoded, field::CLASSIC);
+    pub(crate) fn reserved_properties(
+        &self,
+    ) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
+        let parts = self.parts(&self.classic_span, field::CLASSIC);
         parts.flat_map(|part| values(part, classic::PROPERTIES)).map(map_entry)
     }
+
+    fn parts(&self, span: &Range<usize>, number: u32) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        values(&self.encoded[span.clone()], number)
+    }
+}
+
+fn extend(span: &mut Range<usize>, field: Range<usize>) {
+    let start = if span.end == 0 { field.start } else { span.start };
+    *span = start..field.end;
 }
 
 fn fields(mut encoded: &[u8]) -> impl Iterator<Item = Field<'_>> {

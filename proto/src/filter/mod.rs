@@ -7,14 +7,12 @@ mod tags;
 
 use std::{fmt, sync::Arc};
 
-use bytes::Bytes;
-use prost::Message;
 use thiserror::Error;
 
 pub use sql::{Expression, InvalidSql};
-pub use tags::{TagFilter, tag_hash};
+pub use tags::{TagFilter, stored_tag_hash, tag_hash};
 
-use crate::{EncodedMessage, classic, encoded_message::Malformed, remoting::PropertyMap, v2};
+use crate::{encoded_message::borrowed::BorrowedMessage, remoting::PropertyMap, v2};
 
 /// An invalid filter expression.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -65,23 +63,13 @@ impl Filter {
         }
     }
 
-    /// Parses an encoded message; `None` if it does not match. Only an SQL filter decodes it fully.
-    ///
-    /// # Errors
-    /// The bytes are not a valid message.
-    pub fn read_matching<'a>(
-        &self,
-        message: &'a Bytes,
-    ) -> Result<Option<EncodedMessage<'a>>, Malformed> {
-        let read = EncodedMessage::read(message)?;
-        let wanted = match self {
-            Self::Tags(tags) => tags.matches(read.tag()),
-            Self::Sql(expression) => {
-                let message = classic::Message::decode(message.clone())?;
-                expression.matches_map(&PropertyMap::new(&message, ""))
-            }
-        };
-        Ok(wanted.then_some(read))
+    /// Like [`Self::matches`], for a message that a broker of `cluster` holds.
+    #[must_use]
+    pub fn matches_stored(&self, message: &BorrowedMessage<'_>, cluster: &str) -> bool {
+        match self {
+            Self::Tags(tags) => tags.matches(message.tag()),
+            Self::Sql(expression) => expression.matches_map(&PropertyMap::new(message, cluster)),
+        }
     }
 }
 

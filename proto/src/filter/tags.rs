@@ -92,12 +92,17 @@ impl fmt::Display for TagFilter {
 ///
 /// FNV-1a of 64 bits. It is on disk: it must never change.
 pub fn tag_hash(tag: &str) -> u64 {
+    stored_tag_hash(tag.as_bytes())
+}
+
+/// Like [`tag_hash`], for a text of an encoded message.
+pub fn stored_tag_hash(tag: &[u8]) -> u64 {
     const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
     if tag.is_empty() {
         return 0;
     }
-    let hash = tag.bytes().fold(OFFSET_BASIS, |h, byte| (h ^ u64::from(byte)).wrapping_mul(PRIME));
+    let hash = tag.iter().fold(OFFSET_BASIS, |h, &byte| (h ^ u64::from(byte)).wrapping_mul(PRIME));
     hash.max(1)
 }
 

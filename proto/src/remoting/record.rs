@@ -11,12 +11,13 @@ pub mod transcoder;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use bytes::{Buf, BufMut};
+use prost::Message as _;
 
 use super::PropertyMap;
 use crate::{
     Timestamp, Topic,
     classic::{Classic, Message},
-    encoded_message::Malformed,
+    encoded_message::{Malformed, borrowed::BorrowedMessage},
     v2::MessageType,
 };
 
@@ -62,7 +63,8 @@ pub fn write(
     let plain = Classic::default();
     let classic = message.classic.as_ref().unwrap_or(&plain);
     let born_host = system.born_host.parse().unwrap_or(UNKNOWN_HOST);
-    let text = PropertyMap::new(message, delivery.cluster).to_text();
+    let encoded = message.encode_to_vec();
+    let text = PropertyMap::new(&BorrowedMessage::read(&encoded)?, delivery.cluster).to_text();
     let time = |time: Option<_>| time.map_or(Timestamp(0), |time| Timestamp::from(&time));
     let transactional = system.message_type == i32::from(MessageType::Transaction);
     let record = Record {
@@ -77,7 +79,7 @@ pub fn write(
         stored: (time(system.store_timestamp), delivery.store_host),
         reconsume_times: classic.reconsume_times,
         body: &message.body,
-        properties: text.as_bytes(),
+        properties: &text,
     };
     record.write(out)
 }

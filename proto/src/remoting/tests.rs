@@ -3,6 +3,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 
 use super::{send::Envelope, *};
+use crate::encoded_message::borrowed::BorrowedMessage;
 use crate::{QueueId, QueueOffset, RecallHandle, Timestamp, classic, v2};
 
 fn bytes_of(frame: &Frame) -> Vec<u8> {
@@ -197,10 +198,13 @@ fn delays_follow_rocketmqs_precedence() {
 #[test]
 fn a_filter_reads_the_properties_of_the_record() {
     let message = sent("TAGS=t;KEYS=a  b;__SHARDINGKEY=s;TRAN_MSG=true;PGROUP=g;color=red");
+    let encoded = message.encode_to_vec();
+    let message = BorrowedMessage::read(&encoded).unwrap();
     let map = PropertyMap::new(&message, "c");
-    let text = map.to_text();
+    let text = String::from_utf8(map.to_text()).unwrap();
     assert_eq!(properties::parse(&text).count(), 11, "{text:?}");
-    for (name, value) in properties::parse(&text) {
+    // The later lookups use an index.
+    for (name, value) in (0..20).flat_map(|_| properties::parse(&text)) {
         assert_eq!(map.get(name), Some(value), "{name}");
     }
     assert_eq!((map.get("KEYS"), map.get("DELAY")), (Some("a  b"), None));
@@ -213,7 +217,9 @@ fn a_full_record_leaves_out_only_the_servers_notes() {
     let reserved = &mut message.classic.get_or_insert_default().properties;
     reserved.extend(added.map(|(name, bytes)| (name.to_owned(), "x".repeat(bytes))));
     reserved.insert("REAL_TOPIC".to_owned(), "x".repeat(127));
-    let text = PropertyMap::new(&message, "c").to_text();
+    let encoded = message.encode_to_vec();
+    let text = PropertyMap::new(&BorrowedMessage::read(&encoded).unwrap(), "c").to_text();
+    let text = String::from_utf8(text).unwrap();
     let names: Vec<_> = properties::parse(&text).map(|(name, _)| name).collect();
     for name in ["p", "UNIQ_KEY", "RETRY_TOPIC", "ORIGIN_MESSAGE_ID", "POP_CK", "CLUSTER"] {
         assert!(names.contains(&name), "{name} in {names:?}");

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use commitlog::{CheckedRange, ReadMode, position::LogOffset};
-use prost::Message as _;
-use proto::{Topic, classic::Message};
+use proto::{Topic, encoded_message::borrowed::BorrowedMessage};
 
 use super::error::{Error, store};
 use super::response_size::ResponseSize;
@@ -136,21 +135,22 @@ impl View {
         }
     }
 
-    /// Decodes messages with their classic parts, omitting those that have expired. Each comes with
-    /// the position where it was seen. A lost message is empty.
-    pub(crate) fn decode_retained<'a>(
+    /// Lets `inspect` see messages, omitting those that have expired. Each comes with the position
+    /// where it was seen. A lost message is empty.
+    pub(crate) fn inspect_retained<'a, T>(
         &'a self,
         topic: &'a Topic,
         messages: &[MessageRef],
-    ) -> Result<impl Iterator<Item = Result<(LogOffset, Message), Error>>, Error> {
+        inspect: impl Fn(LogOffset, &BorrowedMessage<'_>) -> T,
+    ) -> Result<impl Iterator<Item = Result<T, Error>>, Error> {
         let mut reader = MessageReader::new(self, topic, messages.iter().copied())?;
         Ok(messages.iter().filter_map(move |&MessageRef { position, len, .. }| {
-            let decode = |bytes| {
-                Message::decode(bytes).map_err(|error| Error::unreadable(position, len, &error))
-            };
             let stored = reader.read_next(&mut ResponseSize::unlimited()).transpose();
             let stored = stored.or_else(|| self.is_lost(position).then_some(Ok(Bytes::new())))?;
-            Some(stored.and_then(decode).map(|message| (position, message)))
+            Some(stored.and_then(|bytes| match BorrowedMessage::read(&bytes) {
+                Ok(message) => Ok(inspect(position, &message)),
+                Err(error) => Err(Error::unreadable(position, len, &error)),
+            }))
         }))
     }
 }

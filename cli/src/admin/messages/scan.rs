@@ -61,10 +61,11 @@ impl<'a> Scan<'a> {
         Ok(scan)
     }
 
-    /// Asks for the stored bytes of compressed bodies too.
-    pub(super) fn include_compressed(&mut self) {
+    /// Asks for messages as they are stored, and for compressed bodies in both forms.
+    pub(super) fn for_export(&mut self) {
         for request in self.request.iter_mut().chain([&mut self.template]) {
             request.with_compressed = true;
+            request.as_stored = true;
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use proto::admin::{
     BrowsedMessage, Error, ListStatsRequest, ListStatsResponse, MessageCursor,
     PreviewDeletionRequest, PreviewDeletionResponse, PreviewRetentionRequest,
@@ -144,11 +145,9 @@ fn merge_pages(pages: impl Iterator<Item = Page>, max: usize, oldest_first: bool
             let Some(stored) = &message.stored else { continue };
             let position =
                 (stored.stored_ms, stored.broker_name.clone(), stored.queue_id, stored.offset);
-            all.push((
-                position,
-                stored.message.as_ref().map_or(0, |content| content.body.len()),
-                message,
-            ));
+            let body = stored.message.as_ref().map(|content| &content.body);
+            let size = body.or(message.encoded.as_ref()).map_or(0, Bytes::len);
+            all.push((position, size, message));
         }
     }
     let mut stop = stops.into_iter().min_by(order);

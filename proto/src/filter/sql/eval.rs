@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 
 use super::{Comparison, Expression, Match, Node};
-use crate::{remoting::PropertyMap, v2};
+use crate::{encoded_message::borrowed::BorrowedMessage, remoting::PropertyMap, v2};
 
 /// The value of a subexpression. `Null` is neither true nor false.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -28,7 +28,9 @@ impl Expression {
     /// Whether the expression is true for this message.
     #[must_use]
     pub fn matches(&self, message: &v2::Message) -> bool {
-        self.matches_map(&PropertyMap::of_grpc(message))
+        let encoded = prost::Message::encode_to_vec(message);
+        BorrowedMessage::read(&encoded)
+            .is_ok_and(|message| self.matches_map(&PropertyMap::new(&message, "")))
     }
 
     /// Like [`Self::matches`], for a message of either protocol.

@@ -9,9 +9,9 @@ use proto::admin::{
 use proto::{Filter, Queue, QueueId, Timestamp, Topic, TransactionId};
 
 use super::local::deadline;
-use super::queries::{end, most, stored};
+use super::queries::{end, location, most};
 use crate::machine::{EntryKind, QuotaTarget, TimerId};
-use crate::operations::queries::{Browse, Pending};
+use crate::operations::queries::{Browse, Content, Pending};
 use crate::operations::send::Imports;
 use crate::operations::{Broker, MessageQuery};
 use crate::replica::Error;
@@ -40,14 +40,15 @@ pub(super) async fn scan(
         oldest_first: request.oldest_first,
         cursor: query.before,
         max: most(query.max),
+        as_stored: request.as_stored,
     };
     let page = broker.queries.browse(browse, deadline()).await?;
     let mut response =
         ScanMessagesResponse { next: page.next, marks_copies: true, ..Default::default() };
 
-    for (found, mut parts) in page.found {
-        let queue = Queue { topic: topic.clone(), id: found.queue };
-        let kind = broker.view().read(|state| state.entry_kind(&queue, found.entry.offset));
+    for (id, entry, content) in page.found {
+        let queue = Queue { topic: topic.clone(), id };
+        let kind = broker.view().read(|state| state.entry_kind(&queue, entry.offset));
         // An entry that has expired since it was read could pass for an original.
         let Some(kind) = kind.map_err(|error| store(&error))? else { continue };
 
@@ -58,12 +59,19 @@ pub(super) async fn scan(
                 EntryKind::CopyFor(group) => group.to_string(),
                 EntryKind::CopyForNobody => DELETED_GROUP.to_owned(),
             },
-            dead_letter: broker.dead_letters.dead_letter_info(&queue, found.entry.offset)?,
-            stored: Some(stored(broker.name(), found)),
+            dead_letter: broker.dead_letters.dead_letter_info(&queue, entry.offset)?,
             ..Default::default()
         };
-        parts.compressed.take_if(|_| !request.with_compressed);
-        parts.add_to(&mut message);
+        let stored = message.stored.insert(location(broker.name(), id, &entry));
+        match content {
+            Content::Stored(bytes) => message.encoded = Some(bytes),
+            Content::Decoded(decoded) => {
+                let (decoded, mut parts) = *decoded;
+                stored.message = Some(decoded);
+                parts.compressed.take_if(|_| !request.with_compressed);
+                parts.add_to(&mut message);
+            }
+        }
         response.messages.push(message);
     }
     Ok(response)

@@ -193,16 +193,25 @@ fn timer(listed: &ListedTimer) -> Timer {
 }
 
 pub(super) fn stored(name: &BrokerName, found: Found) -> StoredMessage {
+    StoredMessage { message: Some(found.message), ..location(name, found.queue, &found.entry) }
+}
+
+/// Has all fields but the message.
+pub(super) fn location(
+    name: &BrokerName,
+    queue: QueueId,
+    entry: &machine::QueueEntry,
+) -> StoredMessage {
     StoredMessage {
         broker_name: name.to_string(),
-        queue_id: found.queue.0,
-        offset: found.entry.offset.0,
-        stored_ms: found.entry.visible.0,
-        log_offset: Some(found.entry.position)
+        queue_id: queue.0,
+        offset: entry.offset.0,
+        stored_ms: entry.visible.0,
+        log_offset: Some(entry.position)
             .filter(|position| *position < machine::QueueEntry::OFFLOADED)
             .map_or(0, |position| position.0),
-        log_bytes: found.entry.len,
-        message: Some(found.message),
+        log_bytes: entry.len,
+        message: None,
     }
 }
 

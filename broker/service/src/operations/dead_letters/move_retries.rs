@@ -168,7 +168,7 @@ impl DeadLetterOps {
             dedupe: Some(u128::from_be_bytes(
                 Md5::digest([delivery.id.to_be_bytes(), ticket.to_be_bytes()].concat()).into(),
             )),
-            key_hashes: index_keys(&self.messages.classic_message(queue, offset)?),
+            key_hashes: self.messages.inspect(queue, offset, index_keys)?,
         })
     }
 }

@@ -62,7 +62,7 @@ impl DeadLetterOps {
         let Ok(Some(bytes)) = self.view.read_message(&queue.topic, at) else { return false };
 
         let stored = StoredMessage { topic: target, at, bytes: &bytes };
-        filters.iter().all(|filter| matches!(self.messages.read_matching(filter, stored), Ok(None)))
+        filters.iter().all(|filter| matches!(self.messages.matches(filter, stored), Ok(false)))
     }
 
     /// `None` unless the entry is a retained dead letter.

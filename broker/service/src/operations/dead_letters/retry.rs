@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use proto::encoded_message::borrowed::BorrowedMessage;
 use proto::remoting::{self, properties};
 use proto::{ConsumerGroup, Queue, QueueOffset, Topic, classic, clock::millis};
 
@@ -39,18 +40,18 @@ impl DeadLetterOps {
         let offset = QueueOffset(request.offset);
         let retries = remoting::retry_topic(&group);
         self.ensure_retry_topic(&retries, deadline).await?;
-        let message =
-            self.view.fetching(deadline, || self.messages.classic_message(queue, offset)).await?;
-        let key_hashes = index_keys(&message);
+
+        let read = || {
+            self.messages
+                .inspect(queue, offset, |message| (index_keys(message), message.reconsume_times()))
+        };
+        let (key_hashes, stored_times) = self.view.fetching(deadline, read).await?;
         let (times, mut origin_id) =
             match self.messages.retry_of(&queue.topic, queue.id, offset)?? {
                 Some(earlier) => {
                     (signed(earlier.reconsume_times), earlier.origin_and_level().0.to_owned())
                 }
-                None => {
-                    let times = message.classic.map_or(0, |classic| classic.reconsume_times.max(0));
-                    (times, request.origin_message_id)
-                }
+                None => (stored_times.max(0), request.origin_message_id),
             };
         let offsets = [offset].into_iter();
         let attempts =
@@ -127,8 +128,8 @@ pub(super) fn source_topic(message: &classic::Message, retries: &Topic) -> Resul
 }
 
 /// The hashes that index a retry of this message.
-pub(super) fn index_keys(message: &classic::Message) -> Vec<u64> {
-    let mut hashes = key_index::hashes(message.system_properties.as_ref());
+pub(super) fn index_keys(message: &BorrowedMessage<'_>) -> Vec<u64> {
+    let mut hashes = key_index::stored_hashes(message);
     key_index::shorten(&mut hashes);
     hashes
 }

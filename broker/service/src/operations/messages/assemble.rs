@@ -6,7 +6,7 @@ use gateway_core::remoting::Compression;
 use md5::{Digest, Md5};
 use prost::Message as _;
 use proto::clock::to_wire;
-use proto::encoded_message::Malformed;
+use proto::encoded_message::{Malformed, borrowed::BorrowedMessage};
 use proto::receipt_handle::group_hash;
 use proto::remoting::{self, properties};
 use proto::{
@@ -111,14 +111,14 @@ pub(crate) fn assemble(
 }
 
 impl MessageOps {
-    /// A queue's message without delivery properties; `None` if it is no longer retained, does not
-    /// match the filter, or does not fit the response.
+    /// A queue's message without delivery properties; `None` if it is no longer retained, is not
+    /// wanted, or does not fit the response.
     pub(crate) fn stored(
         &self,
         topic: &Topic,
         queue: QueueId,
         entry: &QueueEntry,
-        filter: &Filter,
+        wants: impl Fn(&BorrowedMessage<'_>) -> bool,
         body: Body,
         size: &mut ResponseSize,
     ) -> Result<Option<Packed>, Error> {
@@ -126,8 +126,12 @@ impl MessageOps {
         let Some(bytes) = self.view.read_message(topic, at)? else {
             return Ok(None);
         };
+
         let stored = StoredMessage { topic, at, bytes: &bytes };
-        self.pack_stored(stored, entry.visible, filter, body, size)
+        if !wants(&stored.borrow()?) {
+            return Ok(None);
+        }
+        self.pack_stored(stored, entry.visible, &Filter::Tags(TagFilter::ALL), body, size)
     }
 
     /// Like [`Self::stored`], for a message that has been read. It entered its queue at `visible`.
@@ -150,47 +154,42 @@ impl MessageOps {
         }
     }
 
-    /// Like [`Self::stored`], but decoded, for scans and exports.
+    /// Like [`Self::pack_stored`], but decoded and unfiltered, for scans and exports.
     pub(crate) fn with_file_parts(
+        &self,
+        stored: StoredMessage<'_>,
+        visible: Timestamp,
+        size: &mut ResponseSize,
+    ) -> Result<Option<(v2::Message, FileParts)>, Error> {
+        let all = Filter::Tags(TagFilter::ALL);
+        let packed = self.pack_stored(stored, visible, &all, Body::Decompressed, size)?;
+
+        let split = packed.map(|packed| FileParts::split(packed.bytes, stored.bytes)).transpose();
+        split.map_err(|error| stored.unreadable(error))
+    }
+
+    /// Like [`Self::stored`], but decoded, for operators.
+    pub(crate) fn decoded_if(
         &self,
         topic: &Topic,
         queue: QueueId,
         entry: &QueueEntry,
-        filter: &Filter,
+        wants: impl Fn(&BorrowedMessage<'_>) -> bool,
         size: &mut ResponseSize,
-    ) -> Result<Option<(v2::Message, FileParts)>, Error> {
-        let at = MessageRef::new(queue, entry);
-        let Some(bytes) = self.view.read_message(topic, at)? else { return Ok(None) };
-        let stored = StoredMessage { topic, at, bytes: &bytes };
-        let packed = self.pack_stored(stored, entry.visible, filter, Body::Decompressed, size)?;
-
-        let split = packed.map(|packed| FileParts::split(packed.bytes, &bytes)).transpose();
-        split.map_err(|error| stored.unreadable(error))
+    ) -> Result<Option<v2::Message>, Error> {
+        let stored = self.stored(topic, queue, entry, wants, Body::Decompressed, size)?;
+        let decoded = stored.map(|stored| v2::Message::decode(stored.bytes)).transpose();
+        decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))
     }
 
-    /// Like [`Self::stored`], but decoded and unfiltered, for operators.
+    /// `None` if it is no longer retained.
     pub(crate) fn decoded_message(
         &self,
         topic: &Topic,
         queue: QueueId,
         entry: &QueueEntry,
-        size: &mut ResponseSize,
     ) -> Result<Option<v2::Message>, Error> {
-        self.decoded_message_as(topic, queue, entry, Body::Decompressed, size)
-    }
-
-    pub(crate) fn decoded_message_as(
-        &self,
-        topic: &Topic,
-        queue: QueueId,
-        entry: &QueueEntry,
-        body: Body,
-        size: &mut ResponseSize,
-    ) -> Result<Option<v2::Message>, Error> {
-        let all = Filter::Tags(TagFilter::ALL);
-        let stored = self.stored(topic, queue, entry, &all, body, size)?;
-        let decoded = stored.map(|stored| v2::Message::decode(stored.bytes)).transpose();
-        decoded.map_err(|error| Error::unreadable(entry.position, entry.len, &error))
+        self.decoded_if(topic, queue, entry, |_| true, &mut ResponseSize::unlimited())
     }
 
     /// Like [`Self::decoded_message`], for a consumer's listener. It has no receipt handle.
@@ -200,7 +199,7 @@ impl MessageOps {
         queue: QueueId,
         entry: &QueueEntry,
     ) -> Result<Option<v2::Message>, Error> {
-        let message = self.decoded_message(topic, queue, entry, &mut ResponseSize::unlimited())?;
+        let message = self.decoded_message(topic, queue, entry)?;
         Ok(message.map(|mut message| {
             let system = message.system_properties.get_or_insert_default();
             system.body_digest = Some(md5(&message.body));

@@ -1,12 +1,12 @@
 //! Applies a filter to the properties that a message is delivered with.
 
-use prost::Message as _;
-use proto::classic::Message;
-use proto::encoded_message::Malformed;
-use proto::remoting::PropertyMap;
-use proto::{EncodedMessage, Filter, v2};
+use bytes::Bytes;
+use proto::encoded_message::borrowed::BorrowedMessage;
+use proto::encoded_message::with_classic_part;
+use proto::remoting::properties;
+use proto::{EncodedMessage, Filter};
 
-use super::{MessageOps, retries::add_retry_properties, stored::StoredMessage};
+use super::{MessageOps, retries::with_retry_properties, stored::StoredMessage};
 use crate::{machine::Retry, replica::Error};
 
 impl MessageOps {
@@ -20,34 +20,48 @@ impl MessageOps {
         filter: &Filter,
         stored: StoredMessage<'a>,
     ) -> Result<Option<EncodedMessage<'a>>, Error> {
-        let bytes = stored.bytes;
-        let unreadable = |error: Malformed| stored.unreadable(error);
-        let Filter::Sql(expression) = filter else {
-            return filter.read_matching(bytes).map_err(unreadable);
-        };
-
-        let message = self.as_filtered(stored)?;
-        let wanted = expression.matches_map(&PropertyMap::new(&message, self.filter_cluster()));
-        wanted.then(|| EncodedMessage::read(bytes)).transpose().map_err(unreadable)
+        let read = || EncodedMessage::read(stored.bytes).map_err(|error| stored.unreadable(error));
+        match filter {
+            Filter::Tags(tags) => Ok(Some(read()?).filter(|message| tags.matches(message.tag()))),
+            Filter::Sql(_) => self.matches(filter, stored)?.then(read).transpose(),
+        }
     }
 
-    /// Decodes a stored message, with the properties that an SQL filter sees.
-    pub(crate) fn as_filtered(&self, stored: StoredMessage<'_>) -> Result<Message, Error> {
-        let StoredMessage { topic, at, bytes } = stored;
-        let unreadable = |error: Malformed| stored.unreadable(error);
+    pub(crate) fn matches(
+        &self,
+        filter: &Filter,
+        stored: StoredMessage<'_>,
+    ) -> Result<bool, Error> {
+        self.as_filtered(stored, |message| filter.matches_stored(message, self.filter_cluster()))
+    }
 
-        let mut message =
-            Message::decode(bytes.clone()).map_err(|error| unreadable(error.into()))?;
-        if Retry::may_be_in(topic) {
-            let first = message.topic.clone().unwrap_or_default();
-            if let Ok(Some(retry)) = self.retry_of(topic, at.queue, at.offset)? {
-                add_retry_properties(&retry, &mut message, &first, topic).map_err(unreadable)?;
-            }
-            if topic.is_dead_letters() {
-                message.system_properties.get_or_insert_default().dead_letter_queue =
-                    Some(v2::DeadLetterQueue { topic: first.name, ..Default::default() });
-            }
+    /// Lets `inspect` see a stored message with the properties that an SQL filter sees.
+    pub(crate) fn as_filtered<T>(
+        &self,
+        stored: StoredMessage<'_>,
+        inspect: impl FnOnce(&BorrowedMessage<'_>) -> T,
+    ) -> Result<T, Error> {
+        if !Retry::may_be_in(stored.topic) {
+            return Ok(inspect(&stored.borrow()?));
         }
-        Ok(message)
+
+        let bytes = self.with_origin(stored)?;
+        Ok(inspect(&StoredMessage { bytes: &bytes, ..stored }.borrow()?))
+    }
+
+    /// A retry or a dead letter with the properties that say where it comes from.
+    fn with_origin(&self, stored: StoredMessage<'_>) -> Result<Bytes, Error> {
+        let StoredMessage { topic, at, bytes } = stored;
+        let changed = match self.retry_of(topic, at.queue, at.offset)? {
+            Ok(Some(retry)) => with_retry_properties(bytes, stored, &retry),
+            _ if topic.is_dead_letters() => stored.borrow()?.topic().and_then(|first| {
+                with_classic_part(bytes, |classic| {
+                    let name = properties::RETRY_TOPIC.to_owned();
+                    classic.properties.entry(name).or_insert(first.name);
+                })
+            }),
+            _ => Ok(bytes.clone()),
+        };
+        changed.map_err(|error| stored.unreadable(error))
     }
 }

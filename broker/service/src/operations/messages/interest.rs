@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use proto::encoded_message::borrowed::BorrowedMessage;
 use proto::filter::Expression;
 use proto::remoting::PropertyMap;
-use proto::{Filter, classic::Message, tag_hash};
+use proto::{Filter, tag_hash};
 
 use super::MessageOps;
 use crate::machine::rollouts::{FilterList, RolloutFilters};
@@ -102,8 +103,12 @@ impl Interests {
 }
 
 impl MessageOps {
-    pub(crate) fn wanted_by(&self, interests: &Interests, message: &Message) -> WantedBy {
-        let tag = message.system_properties.as_ref().and_then(|system| system.tag.as_deref());
+    pub(crate) fn wanted_by(
+        &self,
+        interests: &Interests,
+        message: &BorrowedMessage<'_>,
+    ) -> WantedBy {
+        let tag = message.tag();
         let properties = PropertyMap::new(message, self.filter_cluster());
         interests.decide(tag_hash(tag.unwrap_or_default()), |sql| sql.matches_map(&properties))
     }

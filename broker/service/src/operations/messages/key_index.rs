@@ -1,6 +1,9 @@
 //! The hashes under which a message is found.
 
-use proto::{tag_hash, v2::SystemProperties};
+use proto::{
+    encoded_message::borrowed::BorrowedMessage, filter::stored_tag_hash, tag_hash,
+    v2::SystemProperties,
+};
 
 use crate::machine::NewMessage;
 
@@ -14,6 +17,12 @@ pub(crate) fn hashes(system: Option<&SystemProperties>) -> Vec<u64> {
     let Some(SystemProperties { keys, message_id, .. }) = system else { return Vec::new() };
     let id = (!message_id.is_empty()).then(|| id_hash(message_id));
     keys.iter().map(|key| tag_hash(key)).chain(id).collect()
+}
+
+/// Like [`hashes`], for a stored message.
+pub(crate) fn stored_hashes(message: &BorrowedMessage<'_>) -> Vec<u64> {
+    let id = Some(message.message_id()).filter(|id| !id.is_empty());
+    message.keys().map(stored_tag_hash).chain(id.map(stored_tag_hash).map(mark_as_id)).collect()
 }
 
 /// The index hash of a message id. Ids share the key index, so this must differ from the hash of an

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use proto::encoded_message::Malformed;
+use proto::encoded_message::{Malformed, borrowed::BorrowedMessage, with_classic_part};
 use proto::remoting::{self, properties};
 use proto::{Queue, QueueId, QueueOffset, Topic, classic, v2};
 
@@ -10,18 +10,6 @@ use super::{MessageOps, assemble::Packed, stored::StoredMessage};
 use crate::machine::{MessageRef, Rejection, Retry};
 use crate::replica::Error;
 use crate::replica::error::store;
-
-fn retried(
-    packed: Bytes,
-    stored: &Bytes,
-    topic: &Topic,
-    retry: &Retry,
-) -> Result<Bytes, Malformed> {
-    let first = classic::Message::decode(stored.clone())?.topic.unwrap_or_default();
-    let mut message = classic::Message::decode(packed)?;
-    add_retry_properties(retry, &mut message, &first, topic)?;
-    Ok(message.encode_to_vec().into())
-}
 
 pub(crate) fn signed(times: u32) -> i32 {
     times.try_into().unwrap_or(i32::MAX)
@@ -41,7 +29,7 @@ impl MessageOps {
         }
         let Ok(retry) = self.retry_of(topic, at.queue, at.offset)? else { return Ok(None) };
         let Some(retry) = retry else { return Ok(Some(packed)) };
-        let bytes = retried(packed.bytes, stored.bytes, topic, &retry)
+        let bytes = with_retry_properties(&packed.bytes, stored, &retry)
             .map_err(|error| stored.unreadable(error))?;
         Ok(Some(Packed { bytes, ..packed }))
     }
@@ -57,22 +45,48 @@ impl MessageOps {
             .map_err(|error| store(&error))
     }
 
-    /// The message of a queue entry, as it is stored. A lost message is empty.
+    /// Lets `inspect` see the message of a queue entry, as it is stored. A lost message is empty.
+    pub(crate) fn inspect<T>(
+        &self,
+        queue: &Queue,
+        offset: QueueOffset,
+        inspect: impl FnOnce(&BorrowedMessage<'_>) -> T,
+    ) -> Result<T, Error> {
+        let (at, bytes) = self.read_at(queue, offset)?;
+        let bytes = &bytes.unwrap_or_default();
+        Ok(inspect(&StoredMessage { topic: &queue.topic, at, bytes }.borrow()?))
+    }
+
+    /// Like [`Self::inspect`], but decoded. A lost message has only its topic.
     pub(crate) fn classic_message(
+        &self,
+        queue: &Queue,
+        offset: QueueOffset,
+    ) -> Result<classic::Message, Error> {
+        let (at, bytes) = self.read_at(queue, offset)?;
+        let Some(bytes) = bytes else {
+            let topic = Some(v2::Resource { name: queue.topic.to_string(), ..Default::default() });
+            return Ok(classic::Message { topic, ..Default::default() });
+        };
+        classic::Message::decode(bytes)
+            .map_err(|error| Error::unreadable(at.position, at.len, &error))
+    }
+
+    /// The location and the bytes of a queue entry's message. A lost one has no bytes.
+    fn read_at(
         &self,
         Queue { topic, id }: &Queue,
         offset: QueueOffset,
-    ) -> Result<classic::Message, Error> {
+    ) -> Result<(MessageRef, Option<Bytes>), Error> {
         let held = self.view.queue_range(topic, *id)?;
         let expired = Rejection::OffsetOutOfRange { min: held.start, max: held.end };
         let entry = self.view.queue_entry(topic, *id, offset)?.ok_or(expired)?;
+
+        let at = MessageRef::new(*id, &entry);
         if self.view.is_lost(entry.position) {
-            let topic = Some(v2::Resource { name: topic.to_string(), ..Default::default() });
-            return Ok(classic::Message { topic, ..Default::default() });
+            return Ok((at, None));
         }
-        let bytes = self.view.read_message(topic, MessageRef::new(*id, &entry))?;
-        classic::Message::decode(bytes.ok_or(expired)?)
-            .map_err(|error| Error::unreadable(entry.position, entry.len, &error))
+        Ok((at, Some(self.view.read_message(topic, at)?.ok_or(expired)?)))
     }
 
     /// The topic that a retry or a dead letter was first sent to.
@@ -86,17 +100,25 @@ impl MessageOps {
     }
 }
 
-/// Gives a message that was sent to `first`, and is now a retry or a dead letter in `topic`, the
-/// properties of RocketMQ's copy.
-pub(super) fn add_retry_properties(
+/// Gives `message`, which is made from a retry or a dead letter, the properties of RocketMQ's copy.
+pub(super) fn with_retry_properties(
+    message: &[u8],
+    stored: StoredMessage<'_>,
     retry: &Retry,
-    message: &mut classic::Message,
-    first: &v2::Resource,
+) -> Result<Bytes, Malformed> {
+    let first = BorrowedMessage::read(stored.bytes)?.topic()?;
+    let first = Topic::from_resource(Some(&first)).map_err(|_| Malformed)?;
+    with_classic_part(message, |classic| add_retry_properties(retry, classic, &first, stored.topic))
+}
+
+/// The message was sent to `first`, and is now in `topic`.
+fn add_retry_properties(
+    retry: &Retry,
+    classic: &mut classic::Classic,
+    first: &Topic,
     topic: &Topic,
-) -> Result<(), Malformed> {
-    let first = Topic::from_resource(Some(first)).map_err(|_| Malformed)?;
+) {
     let (origin_id, level) = retry.origin_and_level();
-    let classic = message.classic.get_or_insert_default();
     classic.reconsume_times = signed(retry.reconsume_times);
     // A copy that a client sent to its retry topic has these already.
     for (name, value) in [
@@ -117,5 +139,4 @@ pub(super) fn add_retry_properties(
     ] {
         classic.properties.extend(value.map(|value| (name.to_owned(), value.to_owned())));
     }
-    Ok(())
 }

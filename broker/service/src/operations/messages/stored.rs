@@ -1,7 +1,7 @@
 //! A message as it was read from the log or the tier, before delivery changes it.
 
 use bytes::Bytes;
-use proto::encoded_message::Malformed;
+use proto::encoded_message::{Malformed, borrowed::BorrowedMessage};
 use proto::{QueueId, Topic};
 
 use crate::machine::{MessageRef, QueueEntry};
@@ -24,6 +24,10 @@ impl<'a> StoredMessage<'a> {
         bytes: &'a Bytes,
     ) -> Self {
         Self { topic, at: MessageRef::new(queue, entry), bytes }
+    }
+
+    pub(crate) fn borrow(&self) -> Result<BorrowedMessage<'a>, Error> {
+        BorrowedMessage::read(self.bytes).map_err(|error| self.unreadable(error))
     }
 
     pub(crate) fn unreadable(&self, error: Malformed) -> Error {

@@ -4,14 +4,14 @@ use std::{iter::repeat, mem::take, net::SocketAddr};
 
 use prost::Message as _;
 use proto::encoded_message::borrowed::BorrowedMessage;
-use proto::encoded_message::{Malformed, batch};
+use proto::encoded_message::{Malformed, batch, with_classic_part};
 use proto::remoting::record::transcoder::Transcoder;
 use proto::remoting::record::{self, Delivery};
-use proto::{Filter, QueueId, QueueOffset, TagFilter, classic};
+use proto::{Filter, QueueId, QueueOffset, classic};
 
 use super::PullOps;
 use crate::machine::{MessageRef, QueueEntry, Retry};
-use crate::operations::messages::{Body, Packed, Pull, StoredMessage};
+use crate::operations::messages::{Body, Packed, Pull, StoredMessage, signed};
 use crate::replica::{Error, MessageReader, ResponseSize};
 
 /// A batch ends once it has this many bytes, so that it fills about one HTTP/2 frame.
@@ -101,9 +101,8 @@ impl PullOps {
                     size,
                 )?
             {
-                let added = with_attempts(packed, attempts).and_then(|packed| {
-                    writer.add_packed(entry.offset, packed, ticket(entry.offset))
-                });
+                let added = with_attempts(packed, attempts)
+                    .and_then(|packed| writer.add_packed(entry, packed, ticket(entry.offset)));
                 added.map_err(|error| Error::unreadable(entry.position, entry.len, &error))?;
             }
             if is_full || size.reached().is_some() {
@@ -121,10 +120,10 @@ fn with_attempts(packed: Packed, attempts: u32) -> Result<Packed, Malformed> {
     if attempts == 0 {
         return Ok(packed);
     }
-    let mut message = classic::Message::decode(packed.bytes)?;
-    let times = &mut message.classic.get_or_insert_default().reconsume_times;
-    *times = attempts.try_into().unwrap_or(i32::MAX).max(*times);
-    Ok(Packed { bytes: message.encode_to_vec().into(), ..packed })
+    let bytes = with_classic_part(&packed.bytes, |classic| {
+        classic.reconsume_times = signed(attempts).max(classic.reconsume_times);
+    })?;
+    Ok(Packed { bytes, ..packed })
 }
 
 struct Writer<'a> {
@@ -132,7 +131,7 @@ struct Writer<'a> {
     queue: QueueId,
     cluster: &'a str,
     /// The filter, if messages may be written straight from their stored bytes.
-    direct: Option<&'a TagFilter>,
+    direct: Option<&'a Filter>,
     /// For [`Format::Records`].
     transcoder: Option<Transcoder<'a>>,
     /// The records or the batch being written.
@@ -144,19 +143,19 @@ struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     fn new(pull: &'a Pull, expected: &[QueueEntry], format: Format, cluster: &'a str) -> Self {
-        let direct = match (&pull.filter, format) {
-            (Filter::Tags(tags), Format::Batches | Format::Records { .. }) => Some(tags),
-            _ => None,
-        };
-        let direct = direct.filter(|_| !Retry::may_be_in(&pull.topic));
+        let is_direct = matches!(format, Format::Batches | Format::Records { .. })
+            && !Retry::may_be_in(&pull.topic);
+        let direct = is_direct.then_some(&pull.filter);
+
         let mut transcoder = None;
         let mut buffer = Vec::new();
-        if let (Format::Records { store_host }, Some(_)) = (format, direct) {
+        if let Format::Records { store_host } = format {
             transcoder = Some(Transcoder::new(&pull.topic, store_host, cluster));
             buffer.reserve_exact(
                 expected.iter().map(|entry| entry.len as usize + record::USUAL_OVERHEAD).sum(),
             );
         }
+
         let output = Output { messages: Vec::with_capacity(expected.len()), ..Output::default() };
         Self {
             format,
@@ -179,10 +178,10 @@ impl<'a> Writer<'a> {
         ticket: u64,
         size: &mut ResponseSize,
     ) -> bool {
-        let Some(tags) = self.direct else { return false };
+        let Some(filter) = self.direct else { return false };
         let Ok(message) = BorrowedMessage::read(stored) else { return false };
         // Tags with equal hashes may still differ.
-        if !tags.matches(message.tag()) {
+        if !filter.matches_stored(&message, self.cluster) {
             return true;
         }
         let start = self.buffer.len();
@@ -208,17 +207,24 @@ impl<'a> Writer<'a> {
     /// Adds a message that is prepared for delivery.
     fn add_packed(
         &mut self,
-        offset: QueueOffset,
+        entry: &QueueEntry,
         packed: Packed,
         ticket: u64,
     ) -> Result<(), Malformed> {
-        if let Format::Records { store_host } = self.format {
-            let delivery = Delivery { ticket, store_host, cluster: self.cluster, half: false };
-            record::write(&classic::Message::decode(packed.bytes)?, delivery, &mut self.buffer)?;
-            self.buffered(offset, packed.body);
+        if let Format::Records { store_host } = self.format
+            && let Some(transcoder) = &mut self.transcoder
+        {
+            let location = (self.queue, entry.offset, entry.visible);
+            let borrowed = BorrowedMessage::read(&packed.bytes)?;
+            if !transcoder.append(&borrowed, location, ticket, &mut self.buffer) {
+                let delivery = Delivery { ticket, store_host, cluster: self.cluster, half: false };
+                let decoded = classic::Message::decode(packed.bytes)?;
+                record::write(&decoded, delivery, &mut self.buffer)?;
+            }
+            self.buffered(entry.offset, packed.body);
         } else {
             self.flush();
-            self.output.messages.push((offset, packed.body));
+            self.output.messages.push((entry.offset, packed.body));
             self.output.parts.push(packed);
         }
         Ok(())

@@ -310,7 +310,15 @@ impl PullOps {
         let Some(first) = entries.first().map(|entry| entry.position) else {
             return Ok(Pulled::nothing(next));
         };
-        let bytes = entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
+
+        // An SQL filter reads more messages than the response can hold.
+        let lengths = entries.iter().map(|entry| u64::from(entry.len));
+        let largest = lengths.clone().max().unwrap_or_default();
+        let mut bytes = lengths.sum::<u64>().min(largest * pull.batch as u64);
+        if entries.len() > 1 {
+            bytes = bytes.min(max_bytes);
+        }
+
         let ops = Arc::clone(self);
         let pull = pull.clone();
         let read = move |size: &mut ResponseSize| ops.write_output(&pull, &entries, format, size);

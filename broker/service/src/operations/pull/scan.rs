@@ -8,10 +8,12 @@ use crate::operations::messages::Pull;
 use crate::operations::offsets::Fenced;
 use crate::replica::Error;
 
-/// Maximum entries scanned per step with a tag filter.
-const MAX_ENTRIES_SCANNED: usize = 1024;
-/// Maximum messages read per step when the filter needs the message itself.
-const MAX_MESSAGES_READ: usize = 256;
+/// Entries that a pull with a filter examines at a time.
+const STEP_ENTRIES: usize = 1024;
+/// A tag filter takes up to this many steps to fill a batch, since a pull costs far more than a step.
+const MAX_TAG_STEPS: usize = 8;
+/// An SQL filter may read this many bytes for a smaller response.
+const SQL_READ_BYTES: u64 = 2 << 20;
 
 /// Why an offset cannot be pulled from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -111,14 +113,10 @@ impl PullOps {
     }
 
     pub(super) fn scan_from(&self, pull: &Pull, max_bytes: u64) -> Result<Found, Error> {
-        let (hashes, most) = match &pull.filter {
-            Filter::Tags(tags) => (tags.hashes(), pull.batch),
-            Filter::Sql(_) => (None, MAX_MESSAGES_READ),
-        };
-        let at = if hashes.is_none() { most } else { MAX_ENTRIES_SCANNED };
+        let mut selection = Selection::new(pull, max_bytes);
         self.view.read_ahead(&pull.topic, pull.queue, pull.offset);
         let (range, mut entries) =
-            self.view.queue_entries(&pull.topic, pull.queue, pull.offset, at)?;
+            self.view.queue_entries(&pull.topic, pull.queue, pull.offset, selection.step)?;
         let asked = pull.offset;
         if asked < range.start {
             return Ok(Found::Misplaced(InvalidPullOffset::BeforeBegin {
@@ -134,6 +132,9 @@ impl PullOps {
             // Beyond the read count, a queue looks as if it had nothing new.
             entries.clear();
         }
+
+        // Later steps end here too, so that no entry is newer than the check of the hand-over.
+        let mut end = range.end;
         if let Some(first) = self.handover.first_held(&pull.group, &pull.topic, pull.queue) {
             if first <= asked && !self.replica.is_leader() {
                 // Only the leader finds out when the hand-over ends.
@@ -142,33 +143,86 @@ impl PullOps {
             if first <= asked && !entries.is_empty() {
                 self.handover.report_hold(pull.consumer());
             }
-            entries.retain(|entry| entry.offset < first);
+            end = end.min(first);
         }
-        let Some(next) = entries.last().map(|entry| entry.offset.next()) else {
-            return Ok(Found::Nothing);
-        };
-        self.view.read(|state| {
-            entries
-                .retain(|entry| state.is_for(&pull.group, &pull.topic, pull.queue, entry.offset));
-        });
-        let mut scan = ScanResult {
-            entries: Vec::with_capacity(entries.len().min(most)),
-            next,
-            is_full: false,
-        };
-        let mut bytes = 0;
-        for entry in entries {
-            if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash)) {
-                bytes += u64::from(entry.len);
-                let full = scan.entries.len() == most || bytes > max_bytes;
-                if full && !scan.entries.is_empty() {
-                    scan.next = entry.offset;
-                    break;
-                }
-                scan.entries.push(entry);
+
+        for step in 1..=MAX_TAG_STEPS {
+            entries.truncate(entries.partition_point(|entry| entry.offset < end));
+            let may_go_on = entries.len() == STEP_ENTRIES && selection.hashes.is_some();
+            self.view.read(|state| {
+                let is_for = |offset| state.is_for(&pull.group, &pull.topic, pull.queue, offset);
+                selection.add(&entries, is_for);
+            });
+            if !may_go_on || selection.is_full || step == MAX_TAG_STEPS {
+                break;
+            }
+
+            // The next pull meets any error, such as an offloaded block that is not cached.
+            match self.view.queue_entries(&pull.topic, pull.queue, selection.next, STEP_ENTRIES) {
+                Ok((_, further)) => entries = further,
+                Err(_) => break,
             }
         }
-        scan.is_full = scan.next < range.end || scan.entries.len() == most;
-        Ok(Found::Entries(scan))
+
+        let Selection { entries, next, is_full, .. } = selection;
+        if next == asked {
+            return Ok(Found::Nothing);
+        }
+        Ok(Found::Entries(ScanResult { entries, next, is_full: is_full || next < range.end }))
+    }
+}
+
+/// Picks the entries whose tags may match, up to the limits of one read.
+struct Selection {
+    /// `None` unless the filter is a list of tags.
+    hashes: Option<Vec<u64>>,
+    /// Entries to examine at a time.
+    step: usize,
+    max_entries: usize,
+    max_bytes: u64,
+    entries: Vec<QueueEntry>,
+    bytes: u64,
+    /// The offset after the last examined entry.
+    next: QueueOffset,
+    is_full: bool,
+}
+
+impl Selection {
+    fn new(pull: &Pull, max_bytes: u64) -> Self {
+        let (hashes, max_entries, max_bytes) = match &pull.filter {
+            Filter::Tags(tags) => (tags.hashes(), pull.batch, max_bytes),
+            Filter::Sql(_) => (None, STEP_ENTRIES, max_bytes.max(SQL_READ_BYTES)),
+        };
+
+        Self {
+            step: if hashes.is_some() { STEP_ENTRIES } else { max_entries },
+            hashes,
+            max_entries,
+            max_bytes,
+            entries: Vec::new(),
+            bytes: 0,
+            next: pull.offset,
+            is_full: false,
+        }
+    }
+
+    /// Examines the next entries of the queue. `is_for` says whether the consumer group receives one.
+    fn add(&mut self, entries: &[QueueEntry], is_for: impl Fn(QueueOffset) -> bool) {
+        self.entries.reserve(entries.len().min(self.max_entries - self.entries.len()));
+        for entry in entries {
+            let may_match =
+                self.hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash));
+            if may_match && is_for(entry.offset) {
+                self.bytes += u64::from(entry.len);
+                if self.is_full || (self.bytes > self.max_bytes && !self.entries.is_empty()) {
+                    self.is_full = true;
+                    return;
+                }
+
+                self.entries.push(*entry);
+                self.is_full = self.entries.len() == self.max_entries;
+            }
+            self.next = entry.offset.next();
+        }
     }
 }

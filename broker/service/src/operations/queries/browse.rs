@@ -6,17 +6,19 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use gateway_core::{remoting::gunzip, run_blocking};
 use proto::admin::MessageCursor;
+use proto::encoded_message::borrowed::BorrowedMessage;
 use proto::v2::{self, Encoding};
 use proto::{Filter, QueueId, QueueOffset, TagFilter, Timestamp, Topic};
 use tokio::{sync::Semaphore, time::timeout_at};
 
 use super::QueryOps;
-use super::query::{Found, MAX_RESULTS, MessageQuery, RESPONSE_BYTES};
-use crate::machine::QueueEntry;
-use crate::operations::messages::FileParts;
-use crate::replica::{Error, ResponseSize, View};
+use super::query::{MAX_RESULTS, MessageQuery, RESPONSE_BYTES};
+use crate::machine::{MessageRef, QueueEntry};
+use crate::operations::messages::{FileParts, StoredMessage};
+use crate::replica::{Error, MessageReader, ResponseSize, View};
 
 /// A scan stops after this long, and returns where to continue.
 const SCAN_TIME: Duration = Duration::from_secs(2);
@@ -24,6 +26,8 @@ const SCAN_TIME: Duration = Duration::from_secs(2);
 const MAX_QUEUES: usize = 4096;
 /// Entries that are read from a queue at a time.
 const STEP: u64 = 64;
+/// Entries that are examined at a time, so that neighbours in the log share a read.
+const EXAMINED_TOGETHER: usize = 32;
 
 /// Scans with a filter compete with sends for disk and CPU, so they take turns.
 static FILTERED_SCANS: Semaphore = Semaphore::const_new(1);
@@ -42,12 +46,19 @@ pub(crate) struct Browse {
     /// Where the previous page ended.
     pub(crate) cursor: Option<MessageCursor>,
     pub(crate) max: usize,
+    /// Messages are decoded only if they are compressed.
+    pub(crate) as_stored: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Page {
-    pub(crate) found: Vec<(Found, FileParts)>,
+    pub(crate) found: Vec<(QueueId, QueueEntry, Content)>,
     pub(crate) next: Option<MessageCursor>,
+}
+
+pub(crate) enum Content {
+    Stored(Bytes),
+    Decoded(Box<(v2::Message, FileParts)>),
 }
 
 impl Browse {
@@ -56,16 +67,51 @@ impl Browse {
             || self.sql.is_some()
     }
 
-    fn matches(&self, message: &v2::Message) -> bool {
-        let system = message.system_properties.as_ref();
-        let has_text = || {
-            let is_gzip = system.is_some_and(|system| system.body_encoding() == Encoding::Gzip);
-            let plain = is_gzip.then(|| gunzip(&message.body)).flatten();
-            String::from_utf8_lossy(plain.as_deref().unwrap_or(&message.body)).contains(&self.body)
-        };
-        self.tags.matches(system.and_then(|system| system.tag.as_deref()))
+    fn has_tag_and_identifiers(&self, message: &BorrowedMessage<'_>) -> bool {
+        self.tags.matches(message.tag())
             && self.identifiers.iter().all(|query| query.wants(message))
-            && (self.body.is_empty() || has_text())
+    }
+
+    fn has_text(&self, body: &[u8]) -> bool {
+        self.body.is_empty() || String::from_utf8_lossy(body).contains(&self.body)
+    }
+
+    fn has_compressed_text(&self, message: &v2::Message) -> bool {
+        let system = message.system_properties.as_ref();
+        let is_gzip = system.is_some_and(|system| system.body_encoding() == Encoding::Gzip);
+        let plain = (is_gzip && !self.body.is_empty()).then(|| gunzip(&message.body)).flatten();
+        self.has_text(plain.as_deref().unwrap_or(&message.body))
+    }
+}
+
+/// Merges the queues of a scan by time.
+struct Merge<'a> {
+    view: &'a View,
+    request: &'a Browse,
+    /// The next unexamined entry of each queue.
+    heads: BTreeMap<(Timestamp, QueueId), (QueueEntry, Reader)>,
+}
+
+impl Merge<'_> {
+    fn advance(&mut self, mut reader: Reader) -> Result<(), Error> {
+        if let Some(entry) = reader.next(self.view, self.request)? {
+            self.heads.insert((entry.visible, reader.queue), (entry, reader));
+        }
+        Ok(())
+    }
+
+    /// The next entries; none at the end.
+    fn take(&mut self, count: usize) -> Result<Vec<(QueueId, QueueEntry)>, Error> {
+        let mut entries = Vec::with_capacity(count);
+        while entries.len() < count {
+            let heads = &mut self.heads;
+            let head = if self.request.oldest_first { heads.pop_first() } else { heads.pop_last() };
+            let Some(((_, queue), (entry, reader))) = head else { break };
+
+            entries.push((queue, entry));
+            self.advance(reader)?;
+        }
+        Ok(entries)
     }
 }
 
@@ -140,58 +186,104 @@ impl QueryOps {
     }
 
     fn scan_page(&self, request: &Browse, time: Duration) -> Result<Page, Error> {
-        let view = &self.view;
-        let hashes = request.tags.hashes();
-        // The next unexamined entry of each queue.
-        let mut heads = BTreeMap::new();
-        let advance = |mut reader: Reader| {
-            let entry = reader.next(view, request)?;
-            Ok::<_, Error>(entry.map(|entry| ((entry.visible, reader.queue), (entry, reader))))
-        };
+        let mut merge = Merge { view: &self.view, request, heads: BTreeMap::new() };
         for queue in self.queues_to_browse(request)? {
             let unread = self.range_to_browse(request, queue)?;
-            heads.extend(advance(Reader { queue, unread, buffer: Vec::new() })?);
+            merge.advance(Reader { queue, unread, buffer: Vec::new() })?;
         }
+
+        let hashes = request.tags.hashes();
+        let has_tag = |entry: &QueueEntry| {
+            hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash))
+        };
+        let max = request.max.min(MAX_RESULTS);
+        let until = Instant::now() + time;
+
         let mut page = Page::default();
         let mut bytes = 0;
-        let until = Instant::now() + time;
-        while let Some(((_, queue), (entry, reader))) =
-            if request.oldest_first { heads.pop_first() } else { heads.pop_last() }
-        {
-            heads.extend(advance(reader)?);
-            let mut size = ResponseSize::unlimited();
-            if hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash))
-                && let Some((message, parts)) =
-                    view.fetching_blocking(|| self.read(request, queue, &entry, &mut size))?
-                && request.matches(&message)
-            {
-                bytes += size.bytes();
-                page.found.push((Found { queue, entry, message }, parts));
-            }
-            let is_full =
-                page.found.len() >= request.max.min(MAX_RESULTS) || bytes >= RESPONSE_BYTES;
-            if !heads.is_empty() && (is_full || Instant::now() >= until) {
-                let next = page.next.insert(MessageCursor::default());
-                next.stored_ms = entry.visible.0;
-                next.broker_name = self.replica.name().to_string();
-                next.queue_id = queue.0;
-                next.offset = entry.offset.0;
-                break;
+        while !merge.heads.is_empty() {
+            // No message behind the page's end is read, so none of those can fail it.
+            let entries = merge.take((max - page.found.len()).clamp(1, EXAMINED_TOGETHER))?;
+            let tagged = entries.iter().filter(|(_, entry)| has_tag(entry));
+            let wanted = tagged.map(|(queue, entry)| MessageRef::new(*queue, entry));
+            let mut reader = MessageReader::new(&self.view, &request.topic, wanted)?;
+
+            for (examined, &(queue, entry)) in (1..).zip(&entries) {
+                let mut size = ResponseSize::unlimited();
+                if has_tag(&entry)
+                    && let Some(content) =
+                        self.read(request, &mut reader, queue, &entry, &mut size)?
+                {
+                    bytes += size.bytes();
+                    page.found.push((queue, entry, content));
+                }
+
+                let is_full = page.found.len() >= max || bytes >= RESPONSE_BYTES;
+                if is_full || Instant::now() >= until {
+                    let has_more = examined < entries.len() || !merge.heads.is_empty();
+                    page.next = has_more.then(|| self.cursor_at(queue, &entry));
+                    return Ok(page);
+                }
             }
         }
         Ok(page)
     }
 
-    /// `None` if the message is no longer retained, or fails the SQL filter.
+    fn cursor_at(&self, queue: QueueId, entry: &QueueEntry) -> MessageCursor {
+        MessageCursor {
+            stored_ms: entry.visible.0,
+            broker_name: self.replica.name().to_string(),
+            queue_id: queue.0,
+            offset: entry.offset.0,
+        }
+    }
+
+    /// Reads the next message of `reader`, which is that of `entry`. `None` if it is no longer
+    /// retained, or fails a filter.
     fn read(
         &self,
         request: &Browse,
+        reader: &mut MessageReader<'_>,
         queue: QueueId,
         entry: &QueueEntry,
         size: &mut ResponseSize,
-    ) -> Result<Option<(v2::Message, FileParts)>, Error> {
-        let filter = request.sql.as_ref().unwrap_or(&Filter::Tags(TagFilter::ALL));
-        self.messages.with_file_parts(&request.topic, queue, entry, filter, size)
+    ) -> Result<Option<Content>, Error> {
+        let topic = &request.topic;
+        let at = MessageRef::new(queue, entry);
+        let bytes = match reader.read_next(size) {
+            Err(Error::NotCached(_)) => {
+                self.view.fetching_blocking(|| self.view.read_message(topic, at))?
+            }
+            read => read?,
+        };
+        let Some(bytes) = bytes else { return Ok(None) };
+
+        let stored = StoredMessage { topic, at, bytes: &bytes };
+        let message = stored.borrow()?;
+        let is_plain = !message.is_compressed();
+        if !request.has_tag_and_identifiers(&message)
+            || is_plain && !request.has_text(message.body())
+        {
+            return Ok(None);
+        }
+        if let Some(sql) = &request.sql
+            && !self.messages.matches(sql, stored)?
+        {
+            return Ok(None);
+        }
+
+        // A copy, so that a page does not hold the buffers of the messages that it has rejected.
+        let bytes = Bytes::copy_from_slice(&bytes);
+        if is_plain && request.as_stored {
+            size.add_message(entry.len);
+            return Ok(Some(Content::Stored(bytes)));
+        }
+
+        let stored = StoredMessage { bytes: &bytes, ..stored };
+        let decoded = self.messages.with_file_parts(stored, entry.visible, size)?;
+        let wanted =
+            decoded.filter(|(message, _)| is_plain || request.has_compressed_text(message));
+        Ok(wanted.map(|decoded| Content::Decoded(Box::new(decoded))))
     }
 
     fn queues_to_browse(&self, request: &Browse) -> Result<Vec<QueueId>, Error> {

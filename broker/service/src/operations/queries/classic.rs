@@ -5,16 +5,16 @@ use std::time::Instant;
 use proto::ErrorChain;
 use proto::classic::Search;
 use proto::classic::Stored;
+use proto::encoded_message::borrowed::BorrowedMessage;
 use proto::remoting::Ticket;
-use proto::{Filter, Queue, QueueOffset, TagFilter, Topic};
+use proto::{Queue, QueueOffset, Topic};
 use tracing::warn;
 
 use super::QueryOps;
-use super::query::Partial;
-use super::query::{Query, RESPONSE_BYTES};
+use super::query::{MAX_RESULTS, Partial, Query, RESPONSE_BYTES};
+use super::search::{Hit, PageLimits};
 use crate::machine::Rejection;
-use crate::operations::messages::Body;
-use crate::replica::{Error, ResponseSize};
+use crate::replica::Error;
 
 impl QueryOps {
     /// The queue of the message that a ticket names and, unless it is a half message, its offset.
@@ -26,6 +26,8 @@ impl QueryOps {
         message_id: &str,
         deadline: Instant,
     ) -> Result<Option<(Queue, Option<QueueOffset>)>, Error> {
+        let has_id = |message: &BorrowedMessage<'_>| message.message_id() == message_id.as_bytes();
+
         // A ticket came from a leader, and this one has applied what earlier ones committed.
         let mut found = Vec::new();
         match Ticket::from_bits(ticket) {
@@ -36,27 +38,25 @@ impl QueryOps {
                     && self.view.read(|state| state.is_ambiguous_ticket(ticket)) => {}
             Some(Ticket::Entry(_)) | None => {
                 for (queue, offset) in self.view.read(|state| state.entries_of(ticket)) {
-                    let read = || self.messages.classic_message(&queue, offset);
-                    let system = self.view.fetching(deadline, read).await?.system_properties;
-                    found.push((queue, Some(offset), system.unwrap_or_default().message_id));
+                    let read = || self.messages.inspect(&queue, offset, has_id);
+                    if message_id.is_empty() || self.view.fetching(deadline, read).await? {
+                        found.push((queue, Some(offset)));
+                    }
                 }
             }
             Some(Ticket::Half(number)) => {
-                if let Some(half) = self.view.transaction(number) {
-                    let system =
-                        self.view.decode_message(half.position, half.len)?.system_properties;
-                    let queue = Queue { topic: half.topic, id: half.queue };
-                    found.push((queue, None, system.unwrap_or_default().message_id));
+                if let Some(half) = self.view.transaction(number)
+                    && (message_id.is_empty()
+                        || self.view.inspect(half.position, half.len, has_id)?)
+                {
+                    found.push((Queue { topic: half.topic, id: half.queue }, None));
                 }
             }
             Some(Ticket::Timer(_)) => {}
         }
-        found.retain(|(queue, _, id)| {
-            topic.is_none_or(|topic| *topic == queue.topic)
-                && (message_id.is_empty() || id == message_id)
-        });
+        found.retain(|(queue, _)| topic.is_none_or(|topic| *topic == queue.topic));
         if found.len() == 1 {
-            return Ok(found.pop().map(|(queue, offset, _)| (queue, offset)));
+            return Ok(found.pop());
         }
         // A deposed leader may not have the message.
         self.replica.catch_up(deadline).await?;
@@ -74,9 +74,7 @@ impl QueryOps {
         self.replica.catch_up(deadline).await?;
         let found = match search {
             Some(search) => self.search(&query, search, deadline).await,
-            None => {
-                self.look_up(&query, Partial::Refused, deadline).await.map(|result| result.found)
-            }
+            None => self.look_up_as_sent(&query, deadline).await,
         };
         let found = match found {
             // Tools ask every broker group of the cluster.
@@ -93,29 +91,20 @@ impl QueryOps {
             }
             found => found?,
         };
-        let all = Filter::Tags(TagFilter::ALL);
-        let mut stored = Vec::new();
-        let mut size = ResponseSize::unlimited();
-        for found in found {
-            // A query by id has not decompressed GZIP bodies yet.
-            if size.bytes() >= RESPONSE_BYTES {
-                break;
-            }
-            let read = || {
-                self.messages.stored(
-                    &query.topic,
-                    found.queue,
-                    &found.entry,
-                    &all,
-                    Body::AsSent,
-                    &mut size,
-                )
-            };
-            let packed = self.view.fetching(deadline, read).await?;
-            let tickets = self.view.read(|state| state.tickets(&query.topic, found.queue));
-            let ticket = tickets(found.entry.offset);
-            stored.extend(packed.map(|packed| Stored { message: packed.bytes, ticket }));
-        }
-        Ok(stored)
+
+        let with_ticket = |Hit { queue, entry, message }| {
+            let tickets = self.view.read(|state| state.tickets(&query.topic, queue));
+            Stored { message, ticket: tickets(entry.offset) }
+        };
+        Ok(found.into_iter().map(with_ticket).collect())
+    }
+
+    async fn look_up_as_sent(&self, query: &Query, deadline: Instant) -> Result<Vec<Hit>, Error> {
+        let (candidates, _) = self.find_candidates(query, Partial::Refused, deadline).await?;
+
+        let limits =
+            PageLimits { messages: query.most.clamp(1, MAX_RESULTS), bytes: RESPONSE_BYTES };
+        let wants = |message: &BorrowedMessage<'_>| query.question.wants(message);
+        self.page(&query.topic, &mut candidates.into_iter(), wants, limits, deadline).await
     }
 }

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use gateway_core::run_blocking;
 use proto::Topic;
+use proto::encoded_message::borrowed::BorrowedMessage;
 
 use super::{QueryOps, query::MessageQuery};
 use crate::machine::MessageRef;
@@ -45,7 +46,7 @@ impl QueryOps {
         for (queue, entry) in candidates {
             let read = || self.view.read_message(topic, MessageRef::new(queue, &entry));
             let Some(bytes) = self.view.fetching_blocking(read)? else { continue };
-            if prost::Message::decode(bytes).is_ok_and(|message| question.wants(&message)) {
+            if BorrowedMessage::read(&bytes).is_ok_and(|message| question.wants(&message)) {
                 return Ok(true);
             }
         }

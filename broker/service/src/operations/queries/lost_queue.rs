@@ -3,13 +3,14 @@
 use std::ops::{ControlFlow, Range};
 
 use proto::standby_rpc::Gap;
-use proto::{Filter, QueueId, QueueOffset, TagFilter, Topic};
+use proto::{QueueId, QueueOffset, Topic};
 use raft::LostEntries;
 
 use super::lost::{Lost, Sink};
 use super::query::RESPONSE_BYTES;
 use super::{Found, QueryOps};
-use crate::machine::QueueEntry;
+use crate::machine::{MessageRef, QueueEntry};
+use crate::operations::messages::StoredMessage;
 use crate::replica::error::store;
 use crate::replica::{Error, ResponseSize};
 
@@ -80,7 +81,6 @@ impl QueueScan<'_> {
 
     /// A page ends before an unreadable message, so that the next page is its gap.
     fn read(&self, entries: Vec<QueueEntry>, unread: &mut Range<QueueOffset>) -> Lost {
-        let all = Filter::Tags(TagFilter::ALL);
         let mut found = Vec::new();
         let mut bytes = 0;
 
@@ -93,7 +93,12 @@ impl QueueScan<'_> {
 
             let mut size = ResponseSize::unlimited();
             let message = self.ops.view.fetching_blocking(|| {
-                self.ops.messages.with_file_parts(self.topic, self.queue, &entry, &all, &mut size)
+                let at = MessageRef::new(self.queue, &entry);
+                let Some(bytes) = self.ops.view.read_message(self.topic, at)? else {
+                    return Ok(None);
+                };
+                let stored = StoredMessage { topic: self.topic, at, bytes: &bytes };
+                self.ops.messages.with_file_parts(stored, entry.visible, &mut size)
             });
             match message {
                 Ok(Some((message, parts))) => {

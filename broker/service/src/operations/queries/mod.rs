@@ -13,7 +13,7 @@ pub mod query;
 mod retries;
 mod search;
 
-pub(crate) use browse::Browse;
+pub(crate) use browse::{Browse, Content};
 pub(crate) use lost::Lost;
 pub(crate) use pending::Pending;
 pub(crate) use query::{Found, Track};

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use gateway_core::run_blocking;
 use proto::ErrorChain;
+use proto::encoded_message::borrowed::BorrowedMessage;
 use proto::{ConsumerGroup, Filter, QueueId, QueueOffset, Timestamp, Topic, lite::is_lite, v2};
 use tokio::time::timeout_at;
 
@@ -124,11 +125,22 @@ impl QueryOps {
         partial: Partial,
         deadline: Instant,
     ) -> Result<QueryResult, Error> {
+        let (candidates, more) = self.find_candidates(query, partial, deadline).await?;
+        self.read_result(query, candidates, query.most.clamp(1, MAX_RESULTS), more, deadline).await
+    }
+
+    /// The entries that may match, and whether there may be more.
+    pub(super) async fn find_candidates(
+        &self,
+        query: &Query,
+        partial: Partial,
+        deadline: Instant,
+    ) -> Result<(Vec<(QueueId, QueueEntry)>, bool), Error> {
         if self.view.topic(&query.topic).is_none() {
             return Err(Error::TopicNotFound(query.topic.clone()));
         }
         let most = query.most.clamp(1, MAX_RESULTS);
-        let (candidates, more) = match &query.question {
+        Ok(match &query.question {
             MessageQuery::Id(_) | MessageQuery::Key(_) if query.topic.is_dead_letters() => {
                 // They are in no index: the state machine moves them without reading them.
                 let view = self.view.clone();
@@ -148,8 +160,7 @@ impl QueryOps {
                 (found.into_iter().map(|entry| (*queue, entry)).collect(), false)
             }
             MessageQuery::Any(queue) => self.span(query, *queue, most, deadline).await?,
-        };
-        self.read_result(query, candidates, most, more, deadline).await
+        })
     }
 
     /// Up to `most + 1` messages in the query's time range, sorted by queue and offset.
@@ -208,13 +219,10 @@ impl QueryOps {
                 result.truncated = true;
                 break;
             }
-            let read = || self.messages.decoded_message(&query.topic, queue, &entry, &mut size);
-            let Some(message) = self.view.fetching(deadline, read).await? else {
-                continue;
-            };
-            if query.question.wants(&message) {
-                result.found.push(Found { queue, entry, message });
-            }
+            let wants = |message: &BorrowedMessage<'_>| query.question.wants(message);
+            let read = || self.messages.decoded_if(&query.topic, queue, &entry, wants, &mut size);
+            let message = self.view.fetching(deadline, read).await?;
+            result.found.extend(message.map(|message| Found { queue, entry, message }));
         }
         Ok(result)
     }
@@ -235,8 +243,7 @@ impl QueryOps {
         let out_of_range =
             machine::Rejection::OffsetOutOfRange { min: range.start, max: range.end };
         let entry = entry.ok_or(Error::Rejected(out_of_range))?;
-        let read =
-            || self.messages.decoded_message(topic, queue, &entry, &mut ResponseSize::unlimited());
+        let read = || self.messages.decoded_message(topic, queue, &entry);
         let message = self.view.fetching(deadline, read).await?;
         let message = message.ok_or(Error::Rejected(out_of_range))?;
         let mut tracks = self.tracks(topic, queue, offset, &message);
@@ -336,8 +343,7 @@ impl QueryOps {
 
 /// Reads the message. One that was relocated meanwhile is read again later, and compared then.
 pub(super) fn may_match(view: &View, query: &Query, entry: &QueueEntry) -> bool {
-    view.decode_message(entry.position, entry.len)
-        .map_or(true, |message| query.question.wants(&message))
+    view.inspect(entry.position, entry.len, |message| query.question.wants(message)).unwrap_or(true)
 }
 
 /// Finds up to `most + 1` entries of each queue in the query's time range, the latest first. Also
@@ -376,13 +382,10 @@ pub(crate) fn scan(
 }
 
 impl MessageQuery {
-    pub(crate) fn wants(&self, message: &v2::Message) -> bool {
-        let Some(system) = &message.system_properties else {
-            return !matches!(self, Self::Id(_) | Self::Key(_));
-        };
+    pub(crate) fn wants(&self, message: &BorrowedMessage<'_>) -> bool {
         match self {
-            Self::Id(id) => system.message_id == *id,
-            Self::Key(key) => system.keys.contains(key),
+            Self::Id(id) => message.message_id() == id.as_bytes(),
+            Self::Key(key) => message.keys().any(|known| known == key.as_bytes()),
             Self::Offset(..) | Self::Any(_) => true,
         }
     }

@@ -2,18 +2,35 @@
 
 use std::{cmp::Reverse, time::Instant};
 
+use bytes::Bytes;
 use gateway_core::run_blocking;
 use proto::classic::Search;
-use proto::{QueueId, Timestamp, tag_hash};
+use proto::encoded_message::borrowed::BorrowedMessage;
+use proto::{QueueId, Timestamp, Topic, tag_hash};
 
 use super::QueryOps;
-use super::query::{Found, MAX_RESULTS, MessageQuery, Query, may_match, scan};
+use super::query::{MAX_RESULTS, MessageQuery, Query, may_match, scan};
 use crate::machine::QueueEntry;
 use crate::operations::messages::Body;
 use crate::replica::{Error, ResponseSize};
 
 /// A page takes no further message once it has this many bytes, as a classic client gets them.
 const PAGE_BYTES: u64 = 8 << 20;
+
+/// A message that a classic query has found.
+pub(super) struct Hit {
+    pub(super) queue: QueueId,
+    pub(super) entry: QueueEntry,
+    /// Encoded, with its body as it was sent.
+    pub(super) message: Bytes,
+}
+
+/// A page takes no further message once it has reached one of these.
+#[derive(Clone, Copy)]
+pub(super) struct PageLimits {
+    pub(super) messages: usize,
+    pub(super) bytes: u64,
+}
 
 impl QueryOps {
     /// A page of the matching messages, newest first. With `search.previous`, it is the page of
@@ -24,7 +41,7 @@ impl QueryOps {
         query: &Query,
         search: Search,
         deadline: Instant,
-    ) -> Result<Vec<Found>, Error> {
+    ) -> Result<Vec<Hit>, Error> {
         let most = query.most.clamp(1, MAX_RESULTS);
         let mut query = Query { question: MessageQuery::Key(search.text.clone()), ..query.clone() };
         let mut start = None;
@@ -58,12 +75,21 @@ impl QueryOps {
         };
         candidates.retain(|(_, entry)| is_left(entry));
         candidates.sort_by_key(|(_, entry)| age(entry));
+
         let mut candidates = candidates.into_iter();
-        let page = self.page(&query, &search, &mut candidates, most, deadline).await?;
+        let limits = PageLimits { messages: most, bytes: PAGE_BYTES };
+        let wants = |message: &BorrowedMessage<'_>| {
+            if by_tag {
+                message.tag() == Some(search.text.as_str())
+            } else {
+                query.question.wants(message)
+            }
+        };
+        let page = self.page(&query.topic, &mut candidates, wants, limits, deadline).await?;
         match start {
             None => Ok(page),
             Some(start) if page.first().is_some_and(|first| first.entry == start) => {
-                self.page(&query, &search, &mut candidates, most, deadline).await
+                self.page(&query.topic, &mut candidates, wants, limits, deadline).await
             }
             Some(_) => Ok(Vec::new()),
         }
@@ -79,41 +105,24 @@ impl QueryOps {
     }
 
     /// Takes candidates until a page is full, comparing the texts and not only their hashes.
-    async fn page(
+    pub(super) async fn page(
         &self,
-        query: &Query,
-        search: &Search,
+        topic: &Topic,
         candidates: &mut impl Iterator<Item = (QueueId, QueueEntry)>,
-        most: usize,
+        wants: impl Fn(&BorrowedMessage<'_>) -> bool,
+        limits: PageLimits,
         deadline: Instant,
-    ) -> Result<Vec<Found>, Error> {
+    ) -> Result<Vec<Hit>, Error> {
         let mut page = Vec::new();
         let mut size = ResponseSize::unlimited();
-        while page.len() < most
-            && size.bytes() < PAGE_BYTES
+        while page.len() < limits.messages
+            && size.bytes() < limits.bytes
             && let Some((queue, entry)) = candidates.next()
         {
-            let read = || {
-                self.messages.decoded_message_as(
-                    &query.topic,
-                    queue,
-                    &entry,
-                    Body::AsSent,
-                    &mut size,
-                )
-            };
-            let Some(message) = self.view.fetching(deadline, read).await? else {
-                continue;
-            };
-            let tag = message.system_properties.as_ref().and_then(|system| system.tag.as_ref());
-            let matches = if search.by_tag {
-                tag == Some(&search.text)
-            } else {
-                query.question.wants(&message)
-            };
-            if matches {
-                page.push(Found { queue, entry, message });
-            }
+            let read =
+                || self.messages.stored(topic, queue, &entry, &wants, Body::AsSent, &mut size);
+            let packed = self.view.fetching(deadline, read).await?;
+            page.extend(packed.map(|packed| Hit { queue, entry, message: packed.bytes }));
         }
         Ok(page)
     }

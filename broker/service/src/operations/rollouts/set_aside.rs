@@ -68,7 +68,7 @@ impl RolloutOps {
             // It has expired.
             return Ok(WantedBy::Nobody);
         };
-        let message = self.messages.as_filtered(StoredMessage::new(topic, queue, entry, &bytes))?;
-        Ok(self.messages.wanted_by(interests, &message))
+        let stored = StoredMessage::new(topic, queue, entry, &bytes);
+        self.messages.as_filtered(stored, |message| self.messages.wanted_by(interests, message))
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use proto::{Timestamp, v2};
+use proto::{Timestamp, encoded_message::borrowed::BorrowedMessage, v2};
 use raft::{LogClock, LogIndex, LogOffset, Reader};
 
 use crate::machine::{SharedState, State};
@@ -62,6 +62,18 @@ impl View {
     pub fn decode_message(&self, position: LogOffset, len: u32) -> Result<v2::Message, Error> {
         let bytes = self.read_bytes(position, len)?;
         v2::Message::decode(bytes).map_err(|error| Error::unreadable(position, len, &error))
+    }
+
+    /// Lets `inspect` see the message at a log position.
+    pub(crate) fn inspect<T>(
+        &self,
+        position: LogOffset,
+        len: u32,
+        inspect: impl FnOnce(&BorrowedMessage<'_>) -> T,
+    ) -> Result<T, Error> {
+        let bytes = self.read_bytes(position, len)?;
+        let message = BorrowedMessage::read(&bytes);
+        Ok(inspect(&message.map_err(|error| Error::unreadable(position, len, &error))?))
     }
 
     /// Index of the last entry applied, and the digest of the state then.

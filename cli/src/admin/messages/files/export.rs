@@ -2,21 +2,23 @@
 
 use std::{
     fs::File,
-    io::{self, BufWriter, Write},
+    io::{self, Write},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result};
 use clap::Args;
-use proto::admin::Selection;
-use proto::{BrokerName, ConsumerGroup, Topic, admin::BrowseMessagesRequest, queues};
+use proto::admin::{BrowsedMessage, Selection};
+use proto::{BrokerName, ConsumerGroup, Topic, admin::BrowseMessagesRequest, message_file, queues};
 use serde::Serialize;
+use tokio::{sync::mpsc, task::spawn_blocking};
 
-use super::{omitted, record::Record};
+use super::omitted;
 use crate::{
     admin::{
         messages::{
+            body,
             query::TimeRange,
             scan::{Scan, dead_letter_topic},
             selection::Filters,
@@ -109,13 +111,48 @@ impl Export {
             path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
         // Only its owner can read a temporary file.
         let partial = tempfile::Builder::new().prefix(".export-").tempfile_in(directory)?;
-        let counts = self.write(session, topic, partial.as_file()).await?;
+        let counts = self.write(session, topic, partial.as_file().try_clone()?).await?;
         partial.as_file().sync_all()?;
         partial.persist(path)?;
         Ok(counts)
     }
 
-    async fn write(&self, session: &Session, topic: &Topic, out: impl Write) -> Result<Counts> {
+    /// Another thread writes each page while the next one is read.
+    async fn write(
+        &self,
+        session: &Session,
+        topic: &Topic,
+        mut out: impl Write + Send + 'static,
+    ) -> Result<Counts> {
+        let (pages, mut unwritten) = mpsc::channel(1);
+        let name = topic.clone();
+        let writer = spawn_blocking(move || -> Result<()> {
+            while let Some(page) = unwritten.blocking_recv() {
+                out.write_all(&lines(&name, page)?)?;
+            }
+            Ok(out.flush()?)
+        });
+
+        let counts = self.read(session, topic, pages).await;
+        writer.await??;
+        let counts = counts?;
+
+        if counts.left_out > 0 {
+            terminal::warn(&format!(
+                "{} copies that only one consumer group receives were left out; --includeResent exports them",
+                counts.left_out
+            ));
+        }
+        Ok(counts)
+    }
+
+    /// Ends early if nobody takes the pages.
+    async fn read(
+        &self,
+        session: &Session,
+        topic: &Topic,
+        pages: mpsc::Sender<Vec<BrowsedMessage>>,
+    ) -> Result<Counts> {
         let Selection { from_ms, until_ms, tags, key, sql } = self.times.selection(&self.filters);
         let query = BrowseMessagesRequest {
             topic: topic.to_string(),
@@ -128,42 +165,42 @@ impl Export {
             ..Default::default()
         };
         let mut scan = Scan::begin(session, query, Some(sql)).await?;
-        scan.include_compressed();
+        scan.for_export();
 
         // A retry topic has only one reader, which receives its copies too.
         let leaves_out_copies = !self.include_resent && !queues::is_internal(topic);
         let counter = progress::counter("messages exported");
-        let mut out = BufWriter::new(out);
-        let mut line = Vec::new();
         let mut counts = Counts::default();
         let stopped = |count| format!("stopped after {count} messages");
 
-        while let Some(page) = scan.next_page().await.with_context(|| stopped(counts.written))? {
-            for message in page {
-                if leaves_out_copies && !message.only_for_group.is_empty() {
-                    counts.left_out += 1;
-                    continue;
-                }
+        while let Some(mut page) =
+            scan.next_page().await.with_context(|| stopped(counts.written))?
+        {
+            let found = page.len();
+            page.retain(|message| !leaves_out_copies || message.only_for_group.is_empty());
+            counts.left_out += (found - page.len()) as u64;
+            counts.written += page.len() as u64;
 
-                line.clear();
-                serde_json::to_writer(&mut line, &Record::of(topic, message))?;
-                line.push(b'\n');
-                out.write_all(&line)?;
-                counts.written += 1;
+            if pages.send(page).await.is_err() {
+                break;
             }
             counter.set_position(counts.written);
         }
-        out.flush()?;
         counter.finish_and_clear();
-
-        if counts.left_out > 0 {
-            terminal::warn(&format!(
-                "{} copies that only one consumer group receives were left out; --includeResent exports them",
-                counts.left_out
-            ));
-        }
         Ok(counts)
     }
+}
+
+/// The lines of an export for these messages of `topic`.
+pub(crate) fn lines(topic: &Topic, messages: Vec<BrowsedMessage>) -> Result<Vec<u8>> {
+    let mut lines = Vec::new();
+    for mut browsed in messages {
+        if let Some(message) = browsed.stored.as_mut().and_then(|stored| stored.message.as_mut()) {
+            body::decompress(message);
+        }
+        message_file::write_line(topic, &browsed, &mut lines)?;
+    }
+    Ok(lines)
 }
 
 fn is_broken_pipe(error: &anyhow::Error) -> bool {

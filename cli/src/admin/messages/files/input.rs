@@ -11,13 +11,11 @@ use clap::ValueEnum;
 use flate2::read::MultiGzDecoder;
 use md5::{Digest, Md5};
 use prost::Message as _;
+use proto::message_file::{Record, plain_message};
 use proto::{Topic, admin::ImportedMessage, import, limits::GRPC_BYTES};
 use serde_json::{Map, Value};
 
-use super::{
-    pace::BatchSize,
-    record::{Record, plain_message},
-};
+use super::pace::BatchSize;
 
 /// JSON writes a control character with six bytes.
 const MAX_LINE_BYTES: usize = 2 * GRPC_BYTES;
@@ -102,7 +100,7 @@ pub(super) fn detect(file: &File) -> Result<Format> {
         |object: &Map<_, _>| object.contains_key("body") || object.contains_key("body_base64");
     let doubt = match serde_json::from_slice::<Map<String, Value>>(line) {
         Ok(object) if !has_body(&object) => return check_plain(lines),
-        Ok(_) => match serde_json::from_slice::<Record>(line) {
+        Ok(_) => match Record::parse(line) {
             Ok(_) => return Ok(Format::Jsonl),
             Err(error) => error,
         },
@@ -133,9 +131,9 @@ fn check_plain(mut lines: Lines<'_>) -> Result<Format> {
     Ok(Format::Lines)
 }
 
-fn parse(line: &[u8]) -> Result<Record> {
+fn parse(line: &[u8]) -> Result<Record<'static>> {
     check_values(line)?;
-    serde_json::from_slice(line).map_err(|error| anyhow!(reason(&error)))
+    Record::parse(line).map_err(|error| anyhow!(reason(&error)))
 }
 
 /// Counts the commas outside of strings.
@@ -269,7 +267,7 @@ impl<'a> Input<'a> {
             Format::Lines => plain_message(self.topic, self.next_id(), &self.lines.line),
             Format::Jsonl => {
                 let mut record = parse(&self.lines.line)?;
-                imported.broker_name = std::mem::take(&mut record.broker);
+                imported.broker_name = std::mem::take(&mut record.broker).into_owned();
                 imported.queue_id = record.queue.unwrap_or(0);
                 let id = if record.id.is_none() { self.next_id() } else { String::new() };
                 record.into_message(self.topic, id)?

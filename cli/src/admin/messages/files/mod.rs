@@ -5,4 +5,3 @@ pub(crate) mod import;
 mod input;
 mod omitted;
 mod pace;
-pub(crate) mod record;

@@ -13,7 +13,7 @@ use proto::standby_rpc::ReadLostMessagesResponse;
 use serde::Deserialize;
 use tempfile::TempDir;
 
-use crate::admin::messages::files::record::Record;
+use crate::admin::messages::files::export::lines;
 use crate::failure::Failure;
 
 /// This file lists what an export lacks. Only a directory that has it can be exported into again.
@@ -83,10 +83,7 @@ impl Files {
         let name = format!("{topic}{kind}.jsonl");
 
         let mut out = BufWriter::new(self.staged(&name)?);
-        for message in page.messages {
-            serde_json::to_writer(&mut out, &Record::of(&topic, message))?;
-            out.write_all(b"\n")?;
-        }
+        out.write_all(&lines(&topic, page.messages)?)?;
 
         self.names.insert(name);
         Ok(out.flush()?)

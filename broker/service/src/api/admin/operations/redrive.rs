@@ -104,7 +104,7 @@ impl Run<'_> {
             let page = self.broker.queries.browse(request, self.deadline).await?;
 
             last = page.next.map(|next| QueueOffset(next.offset));
-            offsets = page.found.iter().map(|(found, _)| found.entry.offset).collect();
+            offsets = page.found.iter().map(|(_, entry, _)| entry.offset).collect();
             offsets.retain(|offset| self.is_pending(letters, *offset));
         }
 

@@ -62,9 +62,9 @@ impl Run<'_> {
             let page = self.broker.queries.browse(request, self.deadline).await?;
 
             let mut originals = Vec::new();
-            for (found, _) in page.found {
-                let queue = Queue { topic: topic.clone(), id: found.queue };
-                let offset = found.entry.offset;
+            for (id, entry, _) in page.found {
+                let queue = Queue { topic: topic.clone(), id };
+                let offset = entry.offset;
                 let kind = view.read(|state| state.entry_kind(&queue, offset));
                 if kind.map_err(|error| store(&error))? == Some(EntryKind::Original) {
                     originals.push((queue, offset));
@@ -186,5 +186,6 @@ pub(super) fn browse(
         oldest_first: true,
         cursor,
         max,
+        as_stored: true,
     })
 }

@@ -94,8 +94,9 @@ impl DeliveryOps {
         let Some(filters) = self.rollouts.recorded(&key) else { return Ok(false) };
 
         let interests = Interests::new(Some(&poll.filter), Some(&filters));
-        let message = self.messages.as_filtered(stored)?;
-        Ok(self.messages.wanted_by(&interests, &message) != WantedBy::Nobody)
+        self.messages.as_filtered(stored, |message| {
+            self.messages.wanted_by(&interests, message) != WantedBy::Nobody
+        })
     }
 
     /// Sets messages aside until the rollout ends, and only then acknowledges their deliveries.

@@ -92,9 +92,11 @@ fn read(
 ) -> Result<Verdicts, Error> {
     let mut verdicts = Verdicts::default();
     let mut wanted = 0;
-    for decoded in messages.view.decode_retained(topic, candidates)? {
-        let (position, message) = decoded?;
-        let wanted_by = messages.wanted_by(interests, &message);
+    let judged = messages.view.inspect_retained(topic, candidates, |position, message| {
+        (position, messages.wanted_by(interests, message))
+    })?;
+    for verdict in judged {
+        let (position, wanted_by) = verdict?;
         verdicts.add(position, wanted_by);
         wanted += usize::from(wanted_by == WantedBy::Reader);
         if wanted == enough {

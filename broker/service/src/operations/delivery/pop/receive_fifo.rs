@@ -7,7 +7,8 @@ use std::{collections::HashSet, future::poll_fn, sync::Arc, task::Poll};
 
 use commitlog::position::LogOffset;
 use gateway_core::run_blocking;
-use proto::{QueueId, classic::Message, clock::millis, tag_hash};
+use proto::encoded_message::borrowed::BorrowedMessage;
+use proto::{QueueId, clock::millis, filter::stored_tag_hash};
 
 use super::filter::is_prefiltered;
 use super::filter_state::FilterState;
@@ -25,9 +26,8 @@ use crate::replica::{Error, SubscriptionKey};
 const MAX_ROUNDS: usize = 32;
 
 /// The block of a message. Messages without a message group share one.
-fn block_of(message: &Message) -> u64 {
-    let system = message.system_properties.as_ref();
-    tag_hash(system.and_then(|system| system.message_group.as_deref()).unwrap_or_default())
+fn block_of(message: &BorrowedMessage<'_>) -> u64 {
+    stored_tag_hash(message.message_group())
 }
 
 /// The inputs that are the same in every round of a scan.
@@ -97,15 +97,15 @@ impl DeliveryOps {
         let prefilter = prefilter.cloned();
         let topic = poll.topic.clone();
         let read = move || {
-            let inspect = |(position, message)| {
+            let inspect = |position, message: &BorrowedMessage<'_>| {
                 // Every filter is applied again before the message is sent.
                 let wanted_by = match &prefilter {
-                    Some(interests) => messages.wanted_by(interests, &message),
+                    Some(interests) => messages.wanted_by(interests, message),
                     None => WantedBy::Reader,
                 };
-                (position, wanted_by, block_of(&message))
+                (position, wanted_by, block_of(message))
             };
-            view.decode_retained(&topic, &unread)?.map(|decoded| decoded.map(inspect)).collect()
+            view.inspect_retained(&topic, &unread, inspect)?.collect()
         };
         if cold { run_blocking(read).await } else { read() }
     }
