@@ -22,8 +22,9 @@ impl AdminFanout {
         caller: &Caller,
         request: ListSpecsRequest,
     ) -> Result<ListSpecsResponse, Error> {
-        if !request.placed_on.is_empty() || request.known_stamp.is_some() || request.with_quotas {
-            let why = "placed_on, known_stamp and with_quotas are only for brokers";
+        let names_quotas = request.with_quotas || !request.quota_client.is_empty();
+        if !request.placed_on.is_empty() || request.known_stamp.is_some() || names_quotas {
+            let why = "placed_on, known_stamp, with_quotas and quota_client are only for brokers";
             return Err(rejected(why.to_owned()));
         }
 
@@ -57,8 +58,7 @@ impl AdminFanout {
         groups.iter().cloned().zip(join_all(calls).await).collect()
     }
 
-    /// The quota of this name in one broker group, if it sets a limit. No request can name a client,
-    /// so for a client the leader lists all quotas.
+    /// The quota of this name in one broker group, if it sets a limit.
     pub(in crate::admin) async fn stored_quota(
         &self,
         caller: &Caller,
@@ -70,7 +70,8 @@ impl AdminFanout {
         match kind {
             LimitedKind::Topic => name.clone_into(&mut request.topic),
             LimitedKind::Group => name.clone_into(&mut request.group),
-            LimitedKind::Client | LimitedKind::Unspecified => {}
+            LimitedKind::Client => name.clone_into(&mut request.quota_client),
+            LimitedKind::Unspecified => {}
         }
 
         let mut quotas = self.quotas_of(caller, group, request).await?.into_iter();

@@ -21,12 +21,15 @@ pub async fn list(broker: &Broker, request: &ListSpecsRequest) -> Result<SpecLis
     let topic = (!request.topic.is_empty()).then(|| request.topic.parse::<Topic>()).transpose()?;
     let group = (!request.group.is_empty()).then(|| request.group.parse::<ConsumerGroup>());
     let group = group.transpose()?;
+    let client = (!request.quota_client.is_empty()).then(|| request.quota_client.parse());
+    let client = client.transpose()?.map(QuotaTarget::Client);
     broker.replica.catch_up(deadline()).await?;
 
     // The stamps come first, so that they never cover a change that the listing lacks.
     let view = broker.view();
     let mut listing = SpecListing { feature_level: view.level(), ..Default::default() };
-    if topic.is_none() && group.is_none() {
+    let is_named = topic.is_some() || group.is_some() || client.is_some();
+    if !is_named {
         listing.groups_stamp = Some(view.groups_stamp());
     }
     if !request.placed_on.is_empty() {
@@ -47,10 +50,9 @@ pub async fn list(broker: &Broker, request: &ListSpecsRequest) -> Result<SpecLis
         }
     }
 
-    let is_named = topic.is_some() || group.is_some();
     if request.with_quotas && is_named && !request.all_topics && !request.all_groups {
         let targets =
-            [topic.clone().map(QuotaTarget::Topic), group.clone().map(QuotaTarget::Group)];
+            [topic.clone().map(QuotaTarget::Topic), group.clone().map(QuotaTarget::Group), client];
         for (of, quota) in view.quotas_of(targets.into_iter().flatten()) {
             let version = view.setting_version(&SettingKey::quota(&of));
             listing.quotas.push(changes::quota(of, quota, version));
