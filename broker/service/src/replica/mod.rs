@@ -32,6 +32,7 @@ pub(crate) use message_reader::MessageReader;
 pub(crate) use propose::{MAX_PROPOSAL_WAIT, proposal_deadline, unexpected};
 pub(crate) use reads::{MAX_STALENESS, ReadIndexRound};
 pub(crate) use response_size::{Limit, ResponseSize};
+pub(crate) use responses::ReadSpan;
 pub use signals::dispatch::Signals;
 pub(crate) use signals::long_poll::SubscriptionKey;
 pub(crate) use signals::pull_waiters::PullWaiter;

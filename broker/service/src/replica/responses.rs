@@ -21,6 +21,17 @@ const LARGE_RESPONSES_SHARE: usize = 4;
 /// The size that they shrink to, which is RocketMQ's default limit.
 const SMALL_RESPONSE_BYTES: u64 = 256 << 10;
 
+/// The part of the log that a response is read from.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadSpan {
+    /// The position of the first message.
+    pub(crate) first: Option<LogOffset>,
+    /// Bytes that may be read, with the messages that a filter then rejects.
+    pub(crate) examined: u64,
+    /// Bytes of the messages that the response may hold.
+    pub(crate) stored: u64,
+}
+
 impl Replica {
     /// The size that a response with several messages may have now, so that a burst of large ones
     /// leaves room for other clients.
@@ -36,19 +47,21 @@ impl Replica {
         end.0.saturating_sub(position.0) > WARM_BYTES
     }
 
-    /// Reads the messages of a response of at most `max` bytes, which has `stored` bytes in the log
-    /// from `first` on, and counts it against `limits.receive_bytes`. That happens inline if they
-    /// are small and in memory, else on another thread. `read` must have no effects: it starts
-    /// again on another thread if they are not in the page cache, or decompression shows that they
-    /// are not small. It must read through a `MessageReader`.
+    /// Reads the messages of a response of at most `max` bytes, and counts it against
+    /// `limits.receive_bytes`. That happens inline if they are small and in memory, else on another
+    /// thread.
+    ///
+    /// `read` must have no effects: it starts again on another thread if they are not in the page
+    /// cache, or decompression shows that they are not small. It must read through a
+    /// `MessageReader`.
     pub(crate) async fn read_response<T: Send + 'static>(
         &self,
-        first: Option<LogOffset>,
-        stored: u64,
+        span: ReadSpan,
         max: u64,
         read: impl Fn(&mut ResponseSize) -> Result<T, Error> + Send + 'static,
     ) -> Result<(T, Option<Lease>), Error> {
         const OVERLOADED: Error = Error::Overloaded(Bound::ReceiveBytes);
+        let ReadSpan { first, examined, stored } = span;
         let start = Instant::now();
         let empty = |inline| match self
             .capacity
@@ -62,7 +75,7 @@ impl Replica {
         let read = move |mut size: ResponseSize| (read(&mut size), size);
         let is_cold = first.is_some_and(|position| self.is_cold(position));
         let mode = if is_cold { ReadMode::CachedOnly } else { ReadMode::Blocking };
-        let inline = if stored > INLINE_BYTES {
+        let inline = if examined > INLINE_BYTES {
             None
         } else {
             Some(read(empty(INLINE_BYTES)?.with_read_mode(mode)))

@@ -57,6 +57,10 @@ async fn a_follower_without_security_logs_old_and_new_values_as_json() {
     check("updateSubGroup -g billing -s false", "SwitchGroup", group, switch).await;
     let quota = json!([null, { "messages_per_second": 10 }]);
     check("updateQuota -t orders --messages 10", "PutQuota", topic, quota).await;
+    run("updateQuota -i other --messages 1").await;
+    run("updateQuota -i worker --messages 2").await;
+    let quota = json!([{ "messages_per_second": 2 }, { "messages_per_second": 3 }]);
+    check("updateQuota -i worker --messages 3", "PutQuota", "Client:worker", quota).await;
     let line = "updateBrokerConfig -b broker-a -k log.retention_time -v 5h";
     let setting = json!([{ "origin": "default" }, { "value": "5h" }]);
     check(line, "PutLiveSetting", "Setting:log.retention_time", setting).await;
@@ -118,6 +122,10 @@ async fn every_protocol_is_audited_without_security() {
     }
     let moved = success("remoting", "Group:billing", &json!([{ "0": 2 }, { "0": 4 }]));
     assert_last(&log(), "UpdateConsumerOffset", &moved);
+    assert_ne!(tool.call(of_queue(15).with("commitOffset", 99)).await.code, 0);
+    let refused = changes(&log()).pop().expect("a line");
+    assert_eq!(refused["outcome"], "rejected");
+    assert_eq!(refused["old"], json!({ "broker-a": { "0": 4 } }));
 
     let mut official = v2::admin_client::AdminClient::new(node.rpc().signed_channel());
     let reset = v2::ResetGroupOffsetRequest {

@@ -8,6 +8,7 @@ mod consumers;
 mod dialects;
 mod direct_consumption;
 mod failover;
+mod filters;
 mod first_run;
 mod frames;
 mod java;

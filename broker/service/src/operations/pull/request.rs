@@ -17,7 +17,8 @@ use crate::operations::messages::{Packed, Pull};
 use crate::operations::offsets::{Doubt, Fenced};
 use crate::operations::quotas::quota_targets;
 use crate::replica::{
-    Bound, CLIENT_RESERVE, Error, PullWaiter, RESPONSE_BYTES, RESPONSE_RESERVE, ResponseSize,
+    Bound, CLIENT_RESERVE, Error, PullWaiter, RESPONSE_BYTES, RESPONSE_RESERVE, ReadSpan,
+    ResponseSize,
 };
 
 /// A pull that would have less time than this left after its wait confirms its read before.
@@ -314,16 +315,18 @@ impl PullOps {
         // An SQL filter reads more messages than the response can hold.
         let lengths = entries.iter().map(|entry| u64::from(entry.len));
         let largest = lengths.clone().max().unwrap_or_default();
-        let mut bytes = lengths.sum::<u64>().min(largest * pull.batch as u64);
+        let examined = lengths.sum::<u64>();
+        let mut stored = examined.min(largest * pull.batch as u64);
         if entries.len() > 1 {
-            bytes = bytes.min(max_bytes);
+            stored = stored.min(max_bytes);
         }
+        let span = ReadSpan { first: Some(first), examined, stored };
 
         let ops = Arc::clone(self);
         let pull = pull.clone();
         let read = move |size: &mut ResponseSize| ops.write_output(&pull, &entries, format, size);
         let (Output { parts, messages, cut }, lease) =
-            self.replica.read_response(Some(first), bytes, max_bytes, read).await?;
+            self.replica.read_response(span, max_bytes, read).await?;
         Ok(Pulled {
             messages: parts,
             next: cut.unwrap_or(next),

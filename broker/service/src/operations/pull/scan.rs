@@ -8,10 +8,9 @@ use crate::operations::messages::Pull;
 use crate::operations::offsets::Fenced;
 use crate::replica::Error;
 
-/// Entries that a pull with a filter examines at a time.
+/// Entries that a pull with a filter examines at a time. More would slow Java's push consumer down:
+/// it pauses for 50 ms when its unconsumed messages span 2,000 offsets.
 const STEP_ENTRIES: usize = 1024;
-/// A tag filter takes up to this many steps to fill a batch, since a pull costs far more than a step.
-const MAX_TAG_STEPS: usize = 8;
 /// An SQL filter may read this many bytes for a smaller response.
 const SQL_READ_BYTES: u64 = 2 << 20;
 
@@ -113,10 +112,15 @@ impl PullOps {
     }
 
     pub(super) fn scan_from(&self, pull: &Pull, max_bytes: u64) -> Result<Found, Error> {
-        let mut selection = Selection::new(pull, max_bytes);
+        let (hashes, most, max_bytes) = match &pull.filter {
+            Filter::Tags(tags) => (tags.hashes(), pull.batch, max_bytes),
+            Filter::Sql(_) => (None, STEP_ENTRIES, max_bytes.max(SQL_READ_BYTES)),
+        };
+        let step = if hashes.is_none() { most } else { STEP_ENTRIES };
+
         self.view.read_ahead(&pull.topic, pull.queue, pull.offset);
         let (range, mut entries) =
-            self.view.queue_entries(&pull.topic, pull.queue, pull.offset, selection.step)?;
+            self.view.queue_entries(&pull.topic, pull.queue, pull.offset, step)?;
         let asked = pull.offset;
         if asked < range.start {
             return Ok(Found::Misplaced(InvalidPullOffset::BeforeBegin {
@@ -132,9 +136,6 @@ impl PullOps {
             // Beyond the read count, a queue looks as if it had nothing new.
             entries.clear();
         }
-
-        // Later steps end here too, so that no entry is newer than the check of the hand-over.
-        let mut end = range.end;
         if let Some(first) = self.handover.first_held(&pull.group, &pull.topic, pull.queue) {
             if first <= asked && !self.replica.is_leader() {
                 // Only the leader finds out when the hand-over ends.
@@ -143,86 +144,33 @@ impl PullOps {
             if first <= asked && !entries.is_empty() {
                 self.handover.report_hold(pull.consumer());
             }
-            end = end.min(first);
+            entries.retain(|entry| entry.offset < first);
         }
-
-        for step in 1..=MAX_TAG_STEPS {
-            entries.truncate(entries.partition_point(|entry| entry.offset < end));
-            let may_go_on = entries.len() == STEP_ENTRIES && selection.hashes.is_some();
-            self.view.read(|state| {
-                let is_for = |offset| state.is_for(&pull.group, &pull.topic, pull.queue, offset);
-                selection.add(&entries, is_for);
-            });
-            if !may_go_on || selection.is_full || step == MAX_TAG_STEPS {
-                break;
-            }
-
-            // The next pull meets any error, such as an offloaded block that is not cached.
-            match self.view.queue_entries(&pull.topic, pull.queue, selection.next, STEP_ENTRIES) {
-                Ok((_, further)) => entries = further,
-                Err(_) => break,
-            }
-        }
-
-        let Selection { entries, next, is_full, .. } = selection;
-        if next == asked {
+        let Some(mut next) = entries.last().map(|entry| entry.offset.next()) else {
             return Ok(Found::Nothing);
-        }
-        Ok(Found::Entries(ScanResult { entries, next, is_full: is_full || next < range.end }))
-    }
-}
-
-/// Picks the entries whose tags may match, up to the limits of one read.
-struct Selection {
-    /// `None` unless the filter is a list of tags.
-    hashes: Option<Vec<u64>>,
-    /// Entries to examine at a time.
-    step: usize,
-    max_entries: usize,
-    max_bytes: u64,
-    entries: Vec<QueueEntry>,
-    bytes: u64,
-    /// The offset after the last examined entry.
-    next: QueueOffset,
-    is_full: bool,
-}
-
-impl Selection {
-    fn new(pull: &Pull, max_bytes: u64) -> Self {
-        let (hashes, max_entries, max_bytes) = match &pull.filter {
-            Filter::Tags(tags) => (tags.hashes(), pull.batch, max_bytes),
-            Filter::Sql(_) => (None, STEP_ENTRIES, max_bytes.max(SQL_READ_BYTES)),
         };
 
-        Self {
-            step: if hashes.is_some() { STEP_ENTRIES } else { max_entries },
-            hashes,
-            max_entries,
-            max_bytes,
-            entries: Vec::new(),
-            bytes: 0,
-            next: pull.offset,
-            is_full: false,
+        if let Some(hashes) = &hashes {
+            entries.retain(|entry| hashes.contains(&entry.tag_hash));
         }
-    }
+        self.view.read(|state| {
+            entries
+                .retain(|entry| state.is_for(&pull.group, &pull.topic, pull.queue, entry.offset));
+        });
 
-    /// Examines the next entries of the queue. `is_for` says whether the consumer group receives one.
-    fn add(&mut self, entries: &[QueueEntry], is_for: impl Fn(QueueOffset) -> bool) {
-        self.entries.reserve(entries.len().min(self.max_entries - self.entries.len()));
-        for entry in entries {
-            let may_match =
-                self.hashes.as_ref().is_none_or(|hashes| hashes.contains(&entry.tag_hash));
-            if may_match && is_for(entry.offset) {
-                self.bytes += u64::from(entry.len);
-                if self.is_full || (self.bytes > self.max_bytes && !self.entries.is_empty()) {
-                    self.is_full = true;
-                    return;
-                }
-
-                self.entries.push(*entry);
-                self.is_full = self.entries.len() == self.max_entries;
-            }
-            self.next = entry.offset.next();
+        // The first message fits whatever its size.
+        let mut bytes = 0;
+        let fitting = entries.iter().take(most).take_while(|entry| {
+            bytes += u64::from(entry.len);
+            bytes <= max_bytes
+        });
+        let count = fitting.count().max(1);
+        if let Some(first_left_out) = entries.get(count) {
+            next = first_left_out.offset;
+            entries.truncate(count);
         }
+
+        let is_full = next < range.end || entries.len() == most;
+        Ok(Found::Entries(ScanResult { entries, next, is_full }))
     }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use commitlog::Bug;
 use proto::ErrorChain;
+use raft::Batching;
 use tracing::{debug, warn};
 
 use super::TimerOps;
@@ -16,6 +17,8 @@ use crate::replica::unexpected;
 
 /// Maximum messages per command, which takes well under a millisecond to apply.
 const MAX_PER_COMMAND: u32 = 500;
+/// Messages that come due in quick succession are collected for this long, to share an entry.
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before retrying after a failed proposal.
 const FAILURE_PAUSE: Duration = Duration::from_millis(20);
@@ -60,7 +63,12 @@ impl Task {
     async fn fire(&mut self) {
         let started = Instant::now();
         let fire = Command::Fire(Fire { most: MAX_PER_COMMAND });
-        match self.ops.replica.propose(&fire, started + PROPOSAL_TIMEOUT).await {
+        match self
+            .ops
+            .replica
+            .propose_as(&fire, Batching::Unawaited, started + PROPOSAL_TIMEOUT)
+            .await
+        {
             Ok(Outcome::Fired { stamp, due, dropped }) => {
                 if due.is_empty() && dropped == 0 {
                     tokio::time::sleep(EARLY_PAUSE).await;
@@ -75,7 +83,10 @@ impl Task {
                 let share =
                     Duration::from_secs(1) * u32::try_from(fired).unwrap_or(MAX_PER_COMMAND);
                 let share = share / self.ops.replica.tunables().timers_per_second;
-                tokio::time::sleep_until((started + share).into()).await;
+                let may_have_more = fired == u64::from(MAX_PER_COMMAND);
+                let is_collecting = fired > 0 && !may_have_more;
+                let pause = if is_collecting { share.max(MIN_INTERVAL) } else { share };
+                tokio::time::sleep_until((started + pause).into()).await;
             }
             Ok(other) => unexpected(&other),
             // Leadership was lost, or the log is full; the task retries while this node is the

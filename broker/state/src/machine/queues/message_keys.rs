@@ -46,6 +46,8 @@ pub(crate) struct MessageKeys {
     /// The entries of the next summary, and the number of blocks that they cover. A restart begins
     /// a new run.
     run: (Builder, u32),
+    /// The entries of the keys that compaction has moved into the blocks of that run.
+    moved: Builder,
     /// The summary that is being written, and its block.
     summary: Option<(Builder, u64)>,
     /// `counters.next` at the last step of maintenance.
@@ -104,6 +106,7 @@ impl MessageKeys {
             blocks,
             summaries,
             run,
+            moved: Builder::default(),
             summary: None,
             maintained: counters.next,
             budget: 0,
@@ -180,6 +183,7 @@ impl MessageKeys {
         if *blocks == RUN {
             self.finish_summary(batch);
             self.summary = Some((std::mem::take(&mut self.run).0, self.counters.blocks));
+            self.moved = Builder::default();
             self.counters.blocks += 1;
         }
     }
@@ -216,6 +220,12 @@ impl MessageKeys {
     fn place_in(&self, summary: u64, block: u64) -> Option<u64> {
         let place = (block + u64::from(RUN)).checked_sub(summary)?;
         self.blocks.contains(&block.checked_sub(1)?).then_some(place)
+    }
+
+    /// The index of a block in the run that has no summary yet.
+    fn place_in_run(&self, block: u64) -> Option<u32> {
+        let first = self.counters.blocks - u64::from(self.run.1);
+        block.checked_sub(first)?.try_into().ok()
     }
 
     /// Whether a summary saves more lookups than it costs.
@@ -294,6 +304,11 @@ impl MessageKeys {
         {
             keys::message_key::delete(batch, earlier.block);
             self.blocks.remove(&earlier.block);
+            if let Some(place) = self.place_in_run(here.block) {
+                for key in &earlier.keys {
+                    self.moved.add(keys::key_summary::entry(key.topic, key.hash, place));
+                }
+            }
             here.keys.extend(earlier.keys);
             here.keys.sort();
             here.changed = true;
@@ -332,10 +347,9 @@ impl MessageKeys {
         let open = open.filter(|k| wanted(k.queue, k.offset));
         let mut found: Vec<_> = open.map(|k| (k.queue, k.offset)).take(limit).collect();
 
-        // The newest blocks are ruled out by their summary while that is still in memory.
-        let (entries, run_blocks) = &self.run;
-        let mut summary = self.counters.blocks + u64::from(RUN - run_blocks);
-        let mut places = entries.places(topic, hash);
+        let places_in_run = self.run.0.places(topic, hash) | self.moved.places(topic, hash);
+        let mut summary = u64::MAX;
+        let mut places = 0;
         for block in self.blocks.iter().rev().copied() {
             if found.len() >= limit {
                 break;
@@ -343,7 +357,14 @@ impl MessageKeys {
             if self.summaries.contains(&block) {
                 summary = block;
                 places = keys::key_summary::places(kv, block, topic, hash)?;
-            } else if self.place_in(summary, block).is_none_or(|place| places >> place & 1 == 1) {
+                continue;
+            }
+
+            let may_have_key = match self.place_in_run(block) {
+                Some(place) => places_in_run >> place & 1 == 1,
+                None => self.place_in(summary, block).is_none_or(|place| places >> place & 1 == 1),
+            };
+            if may_have_key {
                 keys::message_key::find(kv, block, topic, hash, limit, wanted, &mut found)?;
             }
         }

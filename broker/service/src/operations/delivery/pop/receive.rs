@@ -32,7 +32,7 @@ use crate::operations::messages::{
 };
 use crate::operations::quotas::quota_targets;
 use crate::replica::{
-    Bound, Error, ErrorOutcome, Limit, MessageReader, RESPONSE_BYTES, ResponseSize,
+    Bound, Error, ErrorOutcome, Limit, MessageReader, RESPONSE_BYTES, ReadSpan, ResponseSize,
     SubscriptionKey, proposal_deadline, propose, unexpected,
 };
 
@@ -567,7 +567,8 @@ impl DeliveryOps {
         let ops = Arc::clone(self);
         let asked = poll.clone();
         let read = move |size: &mut ResponseSize| ops.read_all(&asked, &granted, &plan, body, size);
-        match self.replica.read_response(first, bytes, max, read).await {
+        let span = ReadSpan { first, examined: bytes, stored: bytes };
+        match self.replica.read_response(span, max, read).await {
             Ok((Assembled { messages, unwanted, for_others, cut }, lease)) => {
                 self.count_delivered(poll, &messages);
                 let delivered = messages.iter().map(|delivered| delivered.outgoing);
