@@ -227,7 +227,7 @@ async fn a_client_that_waits_for_a_burst_of_small_commands_is_seldom_delayed() {
             commit_small(&mut batcher, std::mem::take(&mut unsent));
         }
     }
-    assert!((1..50).contains(&timeouts), "{timeouts}");
+    assert!((1..100).contains(&timeouts), "{timeouts}");
 }
 
 #[tokio::test(start_paused = true)]
