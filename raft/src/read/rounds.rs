@@ -78,9 +78,6 @@ impl TermProber {
     }
 
     async fn round(&mut self, mut hedge: Pin<&mut Sleep>) {
-        // The reads that arrived together with the first one take their tickets meanwhile.
-        tokio::task::yield_now().await;
-
         let barrier = self.barrier.clone();
         let wanted = barrier.wanted.load(Ordering::SeqCst);
         let deadline = Instant::now() + barrier.quorum_timeout;

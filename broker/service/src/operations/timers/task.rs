@@ -17,8 +17,6 @@ use crate::replica::unexpected;
 
 /// Maximum messages per command, which takes well under a millisecond to apply.
 const MAX_PER_COMMAND: u32 = 500;
-/// Messages that come due in quick succession are collected for this long, to share an entry.
-const MIN_INTERVAL: Duration = Duration::from_millis(10);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before retrying after a failed proposal.
 const FAILURE_PAUSE: Duration = Duration::from_millis(20);
@@ -83,10 +81,7 @@ impl Task {
                 let share =
                     Duration::from_secs(1) * u32::try_from(fired).unwrap_or(MAX_PER_COMMAND);
                 let share = share / self.ops.replica.tunables().timers_per_second;
-                let may_have_more = fired == u64::from(MAX_PER_COMMAND);
-                let is_collecting = fired > 0 && !may_have_more;
-                let pause = if is_collecting { share.max(MIN_INTERVAL) } else { share };
-                tokio::time::sleep_until((started + pause).into()).await;
+                tokio::time::sleep_until((started + share).into()).await;
             }
             Ok(other) => unexpected(&other),
             // Leadership was lost, or the log is full; the task retries while this node is the
