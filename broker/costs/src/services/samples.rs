@@ -234,6 +234,7 @@ fn setting_changes(name: &str) -> Vec<Call> {
     let quota =
         message!(Quota { kind: LimitedKind::Topic, name: name, messages_per_second: 1000_u64 });
     let group_quota = admin::Quota { kind: LimitedKind::Group.into(), ..quota.clone() };
+    let client_quota = admin::Quota { kind: LimitedKind::Client.into(), ..quota.clone() };
     let setting = message!(LiveSetting { key: "log.retention_time", value: "4days".to_owned() });
 
     calls![
@@ -253,6 +254,7 @@ fn setting_changes(name: &str) -> Vec<Call> {
         },
         ChangeRequest { change: Change::PutQuota(quota) },
         ChangeRequest { change: Change::PutQuota(group_quota) },
+        ChangeRequest { change: Change::PutQuota(client_quota) },
         ChangeRequest { change: Change::PutLiveSetting(setting) },
     ]
 }

@@ -57,11 +57,6 @@ declare! {
     Change {
         permissions: |r| [permissions::change(r.change.as_ref())],
         audit: |r| changes::one_change(r.change.as_ref()),
-        // The audit record has the old value, and only a listing of all quotas has that of a client.
-        lists_all: |r| {
-            matches!(&r.change, Some(admin::change_request::Change::PutQuota(quota))
-                if quota.kind() == admin::LimitedKind::Client)
-        },
         route: custom(AdminFanout::apply_change),
     }
     ListQuotas {

@@ -30,6 +30,7 @@ const OTHER_FIELDS: &[&str] = &[
     "order_conf",
     "placed_on",
     "prefix",
+    "quota_client",
     "raft_address",
     "reassign_to",
     "scope",
