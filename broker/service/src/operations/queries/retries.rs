@@ -14,7 +14,6 @@ use super::{QueryOps, consumed_at::SEARCHES};
 use crate::machine::{
     Consumption, DEAD_LETTER_QUEUE as QUEUE, QueueEntry, TimerId, dead_letter_topic,
 };
-use crate::operations::messages::id_of;
 use crate::replica::error::store;
 use crate::replica::{Error, View};
 
@@ -109,8 +108,8 @@ impl Search<'_> {
             || (self.has_time()
                 && self
                     .view
-                    .decode_message(position, len)
-                    .is_ok_and(|message| id_of(message) == self.id))
+                    .inspect(position, len, |message| message.message_id() == self.id.as_bytes())
+                    .unwrap_or(false))
     }
 
     /// When the message's pending retry is due.

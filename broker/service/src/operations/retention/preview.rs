@@ -243,9 +243,14 @@ pub(super) fn deleted_below(
         old = state.older_than(topic, queue, age.keep_since, u64::MAX)?;
     }
 
+    let oversized = by_size.end(queue, &held);
+    if old.is_none() && oversized.is_none() {
+        return Ok(None);
+    }
+
     let evictable = protection.eviction_end(state, topic, queue)?;
     let expirable =
         if cutoffs.is_eviction { evictable } else { protection.expiry_end(state, topic, queue) };
-    let evicted = by_size.end(queue, &held).map(|end| end.min(evictable));
+    let evicted = oversized.map(|end| end.min(evictable));
     Ok(old.map(|end| end.min(expirable)).max(evicted))
 }

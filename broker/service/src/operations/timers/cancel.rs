@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use proto::RecallHandle;
+use proto::encoded_message::borrowed::BorrowedMessage;
 
 use super::TimerOps;
 use crate::machine::TimerId;
-use crate::operations::messages::{id_hash, id_of};
+use crate::operations::messages::id_hash;
 use crate::replica::Error;
 use crate::replica::error::store;
 
@@ -25,6 +26,7 @@ impl TimerOps {
     ) -> Result<(), Error> {
         self.replica.catch_up(deadline).await?;
         let id = handle.message_id.as_str();
+        let has_id = |message: &BorrowedMessage<'_>| message.message_id() == id.as_bytes();
         let until = handle.due.plus(TOLERANCE);
         let mut next = Some(TimerId { due: handle.due.minus(TOLERANCE), number: 0 });
         while let Some(from) = next {
@@ -37,7 +39,7 @@ impl TimerOps {
             let page = page.map_err(|error| store(&error))?;
             for pending in page.timers {
                 let TimerId { due, number } = pending.timer;
-                if id_of(self.view.decode_message(pending.position, pending.len)?) == id {
+                if self.view.inspect(pending.position, pending.len, has_id)? {
                     let found = RecallHandle { due, number, ..handle.clone() };
                     self.recall_timer(&found, deadline).await?;
                 }
