@@ -41,7 +41,6 @@ pub mod scale;
 pub mod scratch;
 pub mod security;
 mod slots;
-pub mod steps;
 mod timeouts;
 pub mod tls;
 pub mod wall_clock;

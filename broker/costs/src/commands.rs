@@ -1,7 +1,7 @@
 //! A command costs the same beside thousands of tenants that it does not name.
 //!
 //! Two replicas apply the same random log of every command of the table. Only one of them has the
-//! tenants. Their costs are compared in steps ([`tests::steps`]), not in time.
+//! tenants. Their costs are compared in steps ([`broker_steps`]), not in time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,6 @@ use proto::{Topic, v2::Permission};
 use raft::{Entry, Payload};
 use rand::{SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
-use tests::steps;
 
 use crate::machine::apply::generator_test::Generator;
 use crate::machine::apply::script::config;
@@ -107,7 +106,7 @@ impl Replica {
             self.state.flush_soon().unwrap();
         }
 
-        steps::count(|| {
+        broker_steps::count(|| {
             let outcome = self.apply([command.clone()]).remove(0);
             self.apply([]);
             self.state.write_changes().unwrap();

@@ -10,7 +10,7 @@ use tests::binaries::repository;
 
 /// The workspace crates that each crate may use, by their folders. `jepsen` is a black-box test:
 /// only its simulation links the servers.
-const DEPENDENCIES: [(&str, &[&str]); 18] = [
+const DEPENDENCIES: [(&str, &[&str]); 19] = [
     ("proto", &[]),
     ("commitlog", &[]),
     ("raft", &["commitlog", "proto"]),
@@ -41,6 +41,7 @@ const DEPENDENCIES: [(&str, &[&str]); 18] = [
     (
         "broker/costs",
         &[
+            "broker/steps",
             "raft",
             "backup",
             "commitlog",
@@ -51,6 +52,7 @@ const DEPENDENCIES: [(&str, &[&str]); 18] = [
             "tests",
         ],
     ),
+    ("broker/steps", &[]),
     ("namesrv", &["console", "gateway/core", "gateway/remoting", "proto"]),
     ("client", &["proto"]),
     ("cli", &["admin", "backup", "client", "proto"]),
@@ -352,7 +354,7 @@ fn unsafe_lives_in_one_file() {
     assert_eq!(outside(found, &["commitlog/src/mmap.rs"]), []);
 
     let attributes = code_with("unsafe(");
-    assert_eq!(outside(attributes, &["tests/src/steps.rs"]), []);
+    assert_eq!(outside(attributes, &["broker/steps/src/lib.rs"]), []);
 }
 
 /// Whether source code names RocketMQ's `Code`. That of gRPC, in `tonic`, has the same name.
@@ -429,7 +431,7 @@ fn file_names_are_specific() {
 #[test]
 fn every_library_warns_of_unwrap() {
     // These are tests and a binary.
-    let exempt = ["tests", "broker/costs", "jepsen/sim"];
+    let exempt = ["tests", "broker/costs", "broker/steps", "jepsen/sim"];
     for (krate, _) in DEPENDENCIES.iter().filter(|(krate, _)| !exempt.contains(krate)) {
         let lib = fs::read_to_string(repository().join(krate).join("src/lib.rs"));
         let lib = lib.unwrap_or_else(|e| panic!("{krate}/src/lib.rs: {e}"));

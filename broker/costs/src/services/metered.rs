@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use broker_steps::{Cost, Meter};
 use gateway_core::http_endpoints::HttpEndpoints as _;
 use gateway_core::{Directory as _, LogLevel};
 use proto::admin::admin_client::AdminClient;
 use raft::{Role, Runtimes};
 use tempfile::TempDir;
 use tests::address::Host;
-use tests::steps::{Cost, Meter};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tonic::transport::{Channel, Endpoint};

@@ -2,7 +2,7 @@
 //! name. If its declaration says that it lists them all, each of its holds of the state's lock does.
 //!
 //! Two brokers serve the same calls and run their own tasks. Only one of them has the tenants. Their
-//! costs are compared in steps ([`tests::steps`]), like those of commands.
+//! costs are compared in steps ([`broker_steps`]), like those of commands.
 
 mod calls;
 mod metered;
@@ -12,7 +12,7 @@ mod samples;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use tests::steps::Cost;
+use broker_steps::Cost;
 
 use crate::tenant::{TENANTS, has_grown};
 use calls::{Call, RPCS};

@@ -34,7 +34,7 @@ type Listener = dyn Fn(&[Effect]) + Send + Sync;
 type ReadGuard<'a> = RwLockReadGuard<'a, State>;
 /// `broker/costs` counts the steps for which a reader keeps applies waiting.
 #[cfg(count_steps)]
-type ReadGuard<'a> = tests::steps::Held<RwLockReadGuard<'a, State>>;
+type ReadGuard<'a> = broker_steps::Held<RwLockReadGuard<'a, State>>;
 
 /// A shared read handle to the state. Reads never see a partial `apply`, and block the next one:
 /// hold the guard briefly, and never wait while holding it.

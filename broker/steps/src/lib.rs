@@ -5,11 +5,7 @@
 use std::cell::{Cell, OnceCell};
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-
-/// Meters, and calls of [`count`] in progress. Without any, other tests are spared the slower
-/// thread-local access.
-static COUNTING: AtomicUsize = AtomicUsize::new(0);
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 thread_local! {
     static STEPS: Cell<u64> = const { Cell::new(0) };
@@ -20,10 +16,8 @@ thread_local! {
 #[expect(unsafe_code, reason = "LLVM's SanitizerCoverage prescribes the symbol's name")]
 #[unsafe(no_mangle)]
 extern "C" fn __sanitizer_cov_trace_pc() {
-    if COUNTING.load(Relaxed) > 0 {
-        STEPS.set(STEPS.get() + 1);
-        with_meter(|meter| _ = meter.steps.fetch_add(1, Relaxed));
-    }
+    STEPS.set(STEPS.get() + 1);
+    with_meter(|meter| _ = meter.steps.fetch_add(1, Relaxed));
 }
 
 /// Does nothing on a thread that has no meter, or is ending.
@@ -34,11 +28,7 @@ fn with_meter(update: impl FnOnce(&Meter)) {
 /// Returns the result of `work`, and its steps on this thread.
 pub fn count<T>(work: impl FnOnce() -> T) -> (T, u64) {
     let start = STEPS.get();
-
-    COUNTING.fetch_add(1, Relaxed);
     let result = work();
-    COUNTING.fetch_sub(1, Relaxed);
-
     (result, STEPS.get() - start)
 }
 
@@ -58,12 +48,15 @@ pub struct Meter {
 }
 
 impl Meter {
+    #[must_use]
     pub fn new() -> Arc<Self> {
-        COUNTING.fetch_add(1, Relaxed);
         Arc::new(Self { steps: AtomicU64::new(0), longest_hold: AtomicU64::new(0) })
     }
 
     /// Counts the steps of the current thread from now on.
+    ///
+    /// # Panics
+    /// The thread has a meter already.
     pub fn attach(self: &Arc<Self>) {
         METER.with(|meter| meter.set(Arc::clone(self))).expect("a thread has one meter");
     }
@@ -74,12 +67,6 @@ impl Meter {
             steps: self.steps.swap(0, Relaxed),
             longest_hold: self.longest_hold.swap(0, Relaxed),
         }
-    }
-}
-
-impl Drop for Meter {
-    fn drop(&mut self) {
-        COUNTING.fetch_sub(1, Relaxed);
     }
 }
 
@@ -111,6 +98,7 @@ impl<G> Drop for Held<G> {
 }
 
 /// Not generic, so that it is not compiled into the instrumented crate.
+#[inline(never)]
 fn report_hold(start: u64) {
     let steps = STEPS.get() - start;
     with_meter(|meter| _ = meter.longest_hold.fetch_max(steps, Relaxed));
