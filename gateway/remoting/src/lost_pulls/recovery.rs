@@ -131,9 +131,16 @@ async fn first_report(consumer: &mut Consumer) -> Result<Report, NoReport> {
         result = consumer.guess_id_and_report().await;
     }
 
+    // A heartbeat that has crossed the request names the client's id.
+    if matches!(result, Err(NoReport::UnknownId)) {
+        sleep(FIRST_HEARTBEAT_DELAY).await;
+        if consumer.is_member() {
+            result = consumer.report().await;
+        }
+    }
+
     let sign_of_loss = match result {
         Err(NoReport::UnknownId) => {
-            sleep(FIRST_HEARTBEAT_DELAY).await;
             let reason =
                 "it is registered nowhere, so its pulls are refused until its next heartbeat";
             (!consumer.is_member()).then_some(reason)

@@ -45,6 +45,8 @@ pub(super) struct Consumer {
     /// It is orderly. Its listener gets busy just before a rebalance, and stays so for this many reports.
     pub(super) busy_reports: Option<u32>,
     pub(super) fails_to_report: bool,
+    /// It sends its first heartbeat just before it responds to a request for a report.
+    pub(super) registers_late: bool,
     /// -1 if it has none.
     pub(super) offset: i64,
     /// Its buffer is full, so it only considers a pull from time to time.
@@ -68,6 +70,7 @@ impl Consumer {
             last_pull_timestamp: 1,
             busy_reports: None,
             fails_to_report: false,
+            registers_late: false,
             offset: 0,
             is_throttled: false,
             has_work: false,
@@ -105,6 +108,10 @@ impl Consumer {
         match (frame.is_response(), frame.code) {
             (false, 40) => self.rebalance().await,
             (false, 307) => {
+                if std::mem::take(&mut self.registers_late) {
+                    self.send(heartbeat(ID, self.language)).await;
+                }
+
                 let response = self.report(&frame).responding_to(frame.opaque, frame.serialization);
                 let bytes = [&response.encode_head().unwrap()[..], &response.body].concat();
                 self.connection.write(&bytes).await;

@@ -213,6 +213,23 @@ async fn after_a_crash_a_go_consumer_needs_no_report() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_go_consumer_whose_heartbeat_crosses_its_check_is_asked_again() {
+    let cluster = behind_a_shared_address().await;
+    let (leader, _) = cluster.leader().await;
+    let follower = cluster.followers().await.remove(0);
+    crash(&follower, &leader).await;
+
+    let mut consumer = Consumer::reconnect(leader.addresses.client, "GO").await;
+    consumer.fails_to_report = true;
+    consumer.registers_late = true;
+    consumer.rebalance().await;
+
+    assert_resumes(&mut consumer, &leader).await;
+    follower.start();
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_go_consumer_that_has_taken_its_topic_again_is_not_omitted_again() {
     let cluster = behind_a_shared_address().await;
     let (leader, _) = cluster.leader().await;
