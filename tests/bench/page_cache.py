@@ -7,6 +7,7 @@ from pathlib import Path
 
 from cluster import Cluster, Failed
 
+SYS_PIDFD_OPEN = 434
 SYS_PROCESS_MADVISE = 440
 MADV_PAGEOUT = 21
 
@@ -27,7 +28,12 @@ def evict(cluster: Cluster) -> None:
 def _page_out(pid: int, start: int, length: int) -> None:
     syscall = ctypes.CDLL(None, use_errno=True).syscall
     vector = (ctypes.c_size_t * 2)(start, length)
-    process = os.pidfd_open(pid)
+
+    # Not every build of Python has os.pidfd_open.
+    process = syscall(SYS_PIDFD_OPEN, pid, 0)
+    if process < 0:
+        raise Failed(f"failed to open process {pid}: {os.strerror(ctypes.get_errno())}")
+
     try:
         if syscall(SYS_PROCESS_MADVISE, process, vector, ctypes.c_size_t(1), MADV_PAGEOUT, 0) < 0:
             reason = os.strerror(ctypes.get_errno())

@@ -97,6 +97,7 @@ class Group:
         self.cluster.until(offloaded)
 
     def _send(self, topic: str, seconds: float, **settings: object) -> Sample:
-        sample = self.driver.measure({"kind": "send", "topic": topic, "seconds": seconds, "random": True, **settings})
+        command = {"kind": "send-unchecked", "topic": topic, "seconds": seconds, "random": True}
+        sample = self.driver.measure({**command, **settings})
         self.acknowledged += sample.messages
         return sample

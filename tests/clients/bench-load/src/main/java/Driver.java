@@ -24,6 +24,7 @@ final class Driver {
       case "idle" -> idle(round);
 
       case "send" -> SendLoads.send(round);
+      case "send-unchecked" -> SendLoads.sendUnchecked(round);
       case "tail" -> LiveLoads.tail(round);
       case "delayed" -> LiveLoads.delayed(round);
       case "request" -> LiveLoads.request(round);

@@ -39,6 +39,15 @@ final class SendLoads {
     admin.awaitStored(command.topic(), expected);
   }
 
+  /** Leaves the count to the caller, because a topic's statistics read its last messages from tiered storage. */
+  static void sendUnchecked(Round round) throws Exception {
+    var command = round.command;
+    var sender = new Sender(round, command, command.topic());
+
+    round.begin();
+    round.end(sender.send(command.most(), command.seconds()));
+  }
+
   /** Writes the command's `backlog`, unless an earlier round has. Returns the messages in the first topic. */
   static long ensureBacklog(Round round) throws Exception {
     var command = round.command;
