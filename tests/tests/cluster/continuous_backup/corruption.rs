@@ -124,10 +124,13 @@ async fn a_corrupt_state_file_is_not_copied() {
     let (site, _) = start(Cluster::of(1).set("raft.scrub_rate", "0"), &store).await;
     let cluster = &site.cluster;
     let node = &site.nodes()[0];
-    cluster.producer("orders").send_batches(6000, 100, 4).await;
+    cluster.producer("orders").send_batches(20_000, 100, 4).await;
     node.stop().await;
-    let table =
-        objects(node.directory(), "state").into_iter().rfind(|it| is_queue_table(it)).unwrap();
+
+    // A new leader may read the ends of a queue, so the bit must be in a block between them. A flush
+    // during the sends can leave a table with just one block.
+    let tables = objects(node.directory(), "state").into_iter().filter(|it| is_queue_table(it));
+    let table = tables.max_by_key(|table| table.metadata().unwrap().len()).unwrap();
     flip(&table, table.metadata().unwrap().len() / 3);
     node.start();
     cluster.leader().await;
