@@ -53,7 +53,7 @@ CLIPPY := .ci/cargo clippy --locked --workspace --all-features
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help demo cluster install test test-unit test-all test-long test-clients test-apps test-backup test-deploy test-machines test-dist test-arm64 test-tutorials lint advisories fix check \
-	bench-backup bench-company bench-long bench-peers bench-tier bench-timing jepsen jepsen-short doc site dist dist-arm64 package \
+	bench-backup bench-company bench-lanes bench-long bench-peers bench-tier bench-timing jepsen jepsen-short doc site dist dist-arm64 package \
 	release portable build programs programs-test clients packages packages-clients packages-faults
 
 help: ## list the targets
@@ -178,6 +178,10 @@ bench-backup: packages-clients ## benchmark continuous backup against MinIO; nee
 	$(BUILD_RELEASE) --bin bench_long
 	@PATH="$$PATH:/usr/sbin:/sbin" MQTEST_BIN_DIR="$(RELEASE)" unshare --net --map-root-user \
 		sh -c 'ip link set lo up && exec "$$@"' sh "$(RELEASE)/bench_long" --scale "$(or $(SCALE),1)" backup
+
+bench-lanes: release packages-clients ## benchmark the drain rate of a consumer group with a lane (ARGS=--help)
+	@.ci/packages large
+	@PATH="$$PATH:/usr/sbin:/sbin" python3 -B tests/bench/lanes.py "$(RELEASE)" "$(TARGET)/bench" $(ARGS)
 
 bench-tier: release programs-test packages-clients ## benchmark tiered storage against MinIO; needs micromamba and 20 GiB of disk (ARGS=--help, RECORDS=N or 0)
 	@.ci/packages large

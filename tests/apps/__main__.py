@@ -17,7 +17,7 @@ from pathlib import Path
 import install
 from cluster import Failed
 
-from . import backlog, catalog, figures, records, script, summary, verdict
+from . import backlog, canary, catalog, figures, records, script, summary, verdict
 from .drivers import install_clients
 from .figures import Findings
 from .history import History
@@ -80,11 +80,16 @@ def run_trial(setup: Setup, directory: Path) -> None:
             print(f"{directory.name}: {line}", end="", flush=True)
 
 
-def evaluate(directory: Path) -> tuple[Setup, History, dict[str, Findings]]:
+def read_history(directory: Path) -> History:
     if not (directory / HISTORY_FILE).exists():
         raise Failed(f"the run did not finish; its logs are in {directory}")
-    setup: Setup = pickle.loads((directory / SETUP_FILE).read_bytes())
     history: History = pickle.loads((directory / HISTORY_FILE).read_bytes())
+    return history
+
+
+def evaluate(directory: Path) -> tuple[Setup, History, dict[str, Findings]]:
+    history = read_history(directory)
+    setup: Setup = pickle.loads((directory / SETUP_FILE).read_bytes())
 
     results = {topic.producer: figures.of_producer(history, history.producers[topic.name]) for topic in setup.topics}
     results |= {name: figures.of_consumer(history, log) for name, log in history.consumers.items()}
@@ -142,11 +147,19 @@ def run_script(whole: Script, args: argparse.Namespace) -> bool:
     return BUILD not in directories or judge(directories[BUILD], whole)
 
 
+def run_canary(args: argparse.Namespace) -> bool:
+    directory = args.work / "runs" / f"{canary.SCRIPT.name}-{args.name}"
+    if not args.again:
+        run_trial(setup_of(canary.SCRIPT, BUILD, args), directory)
+    return canary.judge(read_history(directory))
+
+
 def main(args: argparse.Namespace) -> bool:
     # The backlog has no events.
     scripts = [catalog.script_of(args.seed), *([] if args.events else [backlog.SCRIPT])]
     scripts = [whole for whole in scripts if chosen_consumers(whole, args)]
-    if not scripts:
+    has_canary = BUILD in args.systems and not args.events and bool(chosen_consumers(canary.SCRIPT, args))
+    if not scripts and not has_canary:
         raise Failed(f"no application matches {args.applications}")
 
     # A missing record should not show only after the run.
@@ -161,6 +174,8 @@ def main(args: argparse.Namespace) -> bool:
             install.build("rocketmq", args.work)
 
     verdicts = [run_script(whole, args) for whole in scripts]
+    if has_canary:
+        verdicts.append(run_canary(args))
     return all(verdicts)
 
 

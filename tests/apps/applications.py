@@ -63,9 +63,9 @@ class RunningProducer:
         self._log = history.producers.setdefault(topic.name, ProducerLog())
         self._stopping = threading.Event()
 
-    def start(self) -> None:
+    def start(self, interval_seconds: float = SEND_INTERVAL_SECONDS) -> None:
         self._start_client()
-        threading.Thread(target=self._send_until_stopped, daemon=True).start()
+        threading.Thread(target=self._send_until_stopped, args=[interval_seconds], daemon=True).start()
 
     def send_backlog(self, count: int) -> None:
         """Sends this many messages as fast as it can, and stops."""
@@ -93,13 +93,13 @@ class RunningProducer:
         with self.turn:
             pass
 
-    def _send_until_stopped(self) -> None:
+    def _send_until_stopped(self, interval_seconds: float) -> None:
         for number in itertools.count():
             with self.turn:
                 if self._stopping.is_set():
                     return
                 self._send(Message(self.topic.name, number))
-            time.sleep(SEND_INTERVAL_SECONDS)
+            time.sleep(interval_seconds)
 
     def _send(self, message: Message) -> None:
         ending = ENDINGS[message.number % len(ENDINGS)] if self.topic.type == TopicType.TRANSACTION else None

@@ -13,7 +13,7 @@ from pathlib import Path
 import isolation
 from cluster import Cluster, Failed
 
-from . import backlog, figures
+from . import backlog, canary, figures
 from .applications import RunningConsumer, RunningProducer
 from .drivers import Drivers
 from .history import History, Outage
@@ -201,6 +201,8 @@ def main(directory: Path) -> None:
         drivers = Drivers(clients, setup.work, servers.addresses)
         if backlog.TOPIC in setup.topics:
             history = backlog.run(setup.consumers, servers, drivers)
+        elif canary.TOPIC in setup.topics and isinstance(servers, RaftMq):
+            history = canary.run(setup.consumers, servers, drivers)
         else:
             history = Trial(setup, servers, drivers).run()
 

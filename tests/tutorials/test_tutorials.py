@@ -10,7 +10,7 @@ from itertools import count
 from pathlib import Path
 
 from terminal import Terminal
-from tutorial_pages import SETUP, TUTORIALS
+from tutorial_pages import CANARY, SETUP, TUTORIALS
 
 CACHE = Path(os.environ["TUTORIALS_DIR"])
 START_BROKER, CREATE_USER, APPLICATION_ENVIRONMENT = SETUP.commands
@@ -158,6 +158,27 @@ class JavaGrpc(Tutorial, BrokerTest):
 
 class Spring(VerifiesOnlyCa, BrokerTest):
     project = "spring"
+
+    def test_canary_and_rollback(self):
+        create_lane, start_canary, show_progress, send_both, send_late = CANARY.commands
+
+        def as_administrator(command):
+            return self.start(ADMIN_ENVIRONMENT + command).wait_for_success()
+
+        as_administrator(create_lane)
+        base = self.start_producer()
+        canary = self.start_client(start_canary)
+        canary.wait_for("an open lane", lambda: CANARY.outputs[0] in as_administrator(show_progress), 0.5)
+
+        as_administrator(send_both)
+        self.expect(canary, "received three pears")
+        self.expect(base, "received four plums")
+        self.assertNotIn("pears", base.output())
+
+        canary.interrupt()
+        as_administrator(send_late)
+        self.expect(base, "received five figs")
+        self.assertNotIn("plums", canary.output())
 
 
 class Go(VerifiesCaAndHost, BrokerTest):

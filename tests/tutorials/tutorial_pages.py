@@ -53,6 +53,7 @@ def read_page(name: str, section: str = "") -> Page:
 
 
 SETUP = read_page("setup.md")
+CANARY = read_page("canary.md")
 TUTORIALS = {
     "java-classic": read_page("java.md", "Classic client"),
     "java-grpc": read_page("java.md", "gRPC client"),

@@ -1,12 +1,14 @@
 //! The English texts that both front ends show. `console/locales/` translates their patterns.
 
 mod findings;
+mod lanes;
 mod results;
 
 use std::fmt::{self, Display};
 
 pub use self::{
     findings::{Finding, conflicts, findings},
+    lanes::{LaneReport, lane, lanes},
     results::{cause, count, is_loss, outcome, pending},
 };
 

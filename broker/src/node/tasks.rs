@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use super::full_disk;
-use crate::operations::broker::rollouts;
+use crate::operations::broker::{lanes, rollouts};
 use crate::operations::clients::release;
 use crate::operations::delivery::tasks::{
     auto_renew, confirm, departures, in_flight_limits, lost_responses,
@@ -46,6 +46,8 @@ pub(super) fn start(broker: &Arc<Broker>, leader_tasks: &mut JoinSet<()>) {
         Task::listing("retention", retention::task::run(broker.retention.clone())),
         Task::listing("idle consumer groups", retention::activity::run(broker.retention.clone())),
         Task::listing("rollouts", rollouts::run(broker.clone())),
+        Task::listing("lanes", lanes::run(broker.clone())),
+        Task::listing("passed lane periods", lanes::tidy(broker.clone())),
         Task::listing("traces", traces::task::run(broker.traces.clone())),
         Task::listing("lost traces", traces::task::watch_replicas(broker.traces.clone())),
         Task::listing("traffic records", recorder::run(broker.traffic.clone())),

@@ -218,17 +218,11 @@ async fn a_quota_holds_back_and_is_told_and_lifted() {
         assert!(listed.version > 0, "it was set under a version");
         assert_eq!(Quota { version: 0, ..listed.clone() }, quota(kind, name, 5));
         let started = Instant::now();
-        let mut refused = 0;
-        for _ in 0..30 {
-            match send_code(&client, "t").await {
-                OK => {}
-                TOO_MANY_REQUESTS => refused += 1,
-                other => panic!("{other}"),
-            }
+        for _ in 0..16 {
+            assert_eq!(send_code(&client, "t").await, OK);
         }
-        let passed = 30 - refused;
-        let seconds = started.elapsed().as_secs() + 1;
-        assert!(passed >= 5 && passed <= 5 + 5 * seconds, "{passed} in {seconds} s");
+        let took = started.elapsed();
+        assert!(took >= Duration::from_millis(1900), "16 were sent in {took:?}");
         assert_eq!(change(&client, Change::PutQuota(quota(kind, name, 0))).await, None);
         assert_eq!(send_code(&client, "t").await, OK);
     }

@@ -78,7 +78,7 @@ pub(crate) enum Command {
     DeleteTopic(delete::DeleteTopic),
     /// Deletes a consumer group with its offsets.
     DeleteSubGroup(consumer_group::DeleteGroup),
-    /// Sets the rate limit of a topic, a consumer group or a client.
+    /// Sets the rate limit of a topic, a consumer group, a user or a client.
     UpdateQuota(quotas::UpdateQuota),
     /// Lists the quotas.
     QuotaList,

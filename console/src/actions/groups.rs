@@ -5,7 +5,8 @@ use std::num::NonZeroU32;
 use proto::{
     ConsumerGroup,
     admin::{
-        AlterSpecRequest, GroupConfig, GroupSpec, ListGroupsRequest, RetryBackoff, operation::Kind,
+        AlterSpecRequest, GroupConfig, GroupSpec, LaneSpec, ListGroupsRequest, RetryBackoff,
+        operation::Kind,
     },
     clock::millis,
     spec::DEFAULT_ATTEMPTS,
@@ -14,8 +15,9 @@ use proto::{
 
 use super::{specs, unread};
 use crate::{
-    http::{RequestContext, link},
+    http::{Params, RequestContext, link},
     locale::{text, tr},
+    pages::groups::spec,
     plan::{Plan, Step},
     problem::Problem,
     view::format,
@@ -38,7 +40,16 @@ pub(super) async fn fill(ctx: &mut RequestContext) -> Result<(), Problem> {
     } else {
         GroupConfig { max_attempts: DEFAULT_ATTEMPTS, ..GroupConfig::default() }
     };
+    let lane =
+        if config.group.is_empty() { None } else { spec(&ctx.api, &config.group).await.lane };
+
     let form = &mut ctx.params;
+    if let Some(lane) = lane {
+        form.set("lane_of", &lane.base);
+        form.set("lane_filter", lane.filter());
+        form.set("lane_percent", lane.percent.map(|share| share.to_string()).unwrap_or_default());
+        form.set("lane_fallback", format::duration(lane.fallback_ms()));
+    }
     form.set("max_attempts", config.max_attempts);
     form.set("backoff", steps(&config.backoff_ms));
     form.check("fifo", config.fifo);
@@ -63,6 +74,7 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
         max_attempts: form.is_changed("max_attempts").then_some(max_attempts),
         ignore_order: form.optional("ignore_order")?,
         expire_unread,
+        lane: lane_change(form)?,
         ..Default::default()
     };
     if form.has("backoff") && form.is_changed("backoff") {
@@ -84,12 +96,31 @@ pub(super) async fn put(ctx: &RequestContext) -> Result<Plan, Problem> {
     Ok(unread::describe(plan.leading_to(page), expire_unread))
 }
 
+fn lane_change(form: &Params) -> Result<Option<LaneSpec>, Problem> {
+    let lane = LaneSpec {
+        base: form.text("lane_of").to_owned(),
+        filter: form.optional("lane_filter")?,
+        percent: form.optional("lane_percent")?,
+        fallback_ms: form.duration("lane_fallback")?.map(millis),
+    };
+
+    let fields = ["lane_of", "lane_filter", "lane_percent", "lane_fallback"];
+    let is_changed = fields.into_iter().any(|field| form.is_changed(field));
+    Ok(Some(lane).filter(|lane| is_changed && *lane != LaneSpec::default()))
+}
+
 pub(super) async fn delete(ctx: &RequestContext) -> Result<Plan, Problem> {
     let name = ctx.params.required::<ConsumerGroup>("name")?.to_string();
     let title = text("Delete consumer group {0}", &[&name]);
     let back = link("/group", &[("name", &name)]);
 
-    Ok(Plan::new(title, back, Step::plan(&ctx.api, Kind::DeleteGroup(name)).await?)
-        .leading_to("/groups".to_owned())
-        .warning("Its offsets are deleted, so its unread messages can expire. Consumers that go on start at the oldest retained message. Its retries and dead letters stay, the dead letters until they are discarded."))
+    let is_lane = spec(&ctx.api, &name).await.lane.is_some();
+    let plan = Plan::new(title, back, Step::plan(&ctx.api, Kind::DeleteGroup(name)).await?);
+    let plan = plan.leading_to("/groups".to_owned());
+
+    Ok(if is_lane {
+        plan.warning("The lane's unfinished messages and retries go to its base. Members that still run are refused.")
+    } else {
+        plan.warning("Its offsets are deleted, so its unread messages can expire. Consumers that go on start at the oldest retained message. Its retries and dead letters stay, the dead letters until they are discarded.")
+    })
 }

@@ -72,7 +72,9 @@ pub(super) fn row(client: &Connection, quotas: &Quotas) -> Value {
             .map_or_else(|| client.version.clone(), |number| version(&client.language, number)),
         address => &client.address,
         group => &client.group,
+        user => &client.user,
         quota => quotas.limits(LimitedKind::Client, &client.client_id),
+        user_quota => quotas.limits(LimitedKind::User, &client.user),
         topics => topics.collect::<Value>(),
     }
 }

@@ -16,7 +16,7 @@ use proto::{
     clock::wall_now,
     users::Permission,
 };
-use raftmq_admin::wording;
+use raftmq_admin::wording::{self, LaneReport};
 
 use super::{
     HALF_WIDTH, clients,
@@ -28,6 +28,7 @@ use super::{
 use crate::{
     api::{Api, READ_TIMEOUT},
     http::RequestContext,
+    locale::Text,
     view::chart::{DELIVERED, LAG, PRODUCED, chart},
 };
 
@@ -140,6 +141,7 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
         obstacles,
         handovers => handovers.to_value(),
         quota,
+        lanes => wording::lanes(&measured.groups).into_iter().map(lane_row).collect::<Value>(),
         expires_unread => spec.expire_unread(),
         ignores_order => spec.ignore_order(),
         expired_unread => holds::expired_unread(&measured.groups),
@@ -155,8 +157,13 @@ pub(crate) async fn show(mut ctx: RequestContext) -> Response {
     ctx.render("group.html", page)
 }
 
+fn lane_row(lane: LaneReport) -> Value {
+    let states = lane.states.into_iter().map(|state| Text(state).to_string());
+    context! { rule => Text(lane.rule).to_string(), states => states.collect::<Value>() }
+}
+
 /// Empty if it is unknown.
-async fn spec(api: &Api, group: &str) -> GroupSpec {
+pub(crate) async fn spec(api: &Api, group: &str) -> GroupSpec {
     let request = ListSpecsRequest { group: group.to_owned(), ..Default::default() };
     let (listed, _) = api.read_optional(&Permission::group(group, Actions::GET), request).await;
     listed.groups.into_iter().find(|spec| spec.group == group).unwrap_or_default()

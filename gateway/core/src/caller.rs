@@ -97,6 +97,13 @@ impl Caller {
         }
     }
 
+    /// The client whose quotas a request counts against. A user's request without a client id gets
+    /// one, so that it cannot avoid the user's quota.
+    pub fn charged_client(&self) -> Option<Cow<'_, ClientId>> {
+        let anonymous = || format!("{}:-", self.access.as_ref()?.tenant()?).parse().ok();
+        self.client_id.as_ref().map(Cow::Borrowed).or_else(|| anonymous().map(Cow::Owned))
+    }
+
     /// The caller of this node's own requests.
     pub fn this_node(deadline: Instant) -> Self {
         Self {

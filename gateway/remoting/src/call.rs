@@ -282,9 +282,14 @@ impl Call {
             .into_owned()
     }
 
-    /// The effective id of the client on this connection; empty before its first heartbeat.
+    /// The effective id of the client on this connection. Before its first heartbeat it is empty, or in
+    /// enforce mode has its address, so that the quota of its user applies.
     pub(super) fn client_id(&self) -> String {
-        self.own_client_id(&self.server.clients.client_id(self.connection.id).unwrap_or_default())
+        let has_user = || self.caller.access.as_ref().and_then(Access::enforced_user).is_some();
+        let claimed = self.server.clients.client_id(self.connection.id);
+        let claimed = claimed.or_else(|| has_user().then(|| self.connection.peer.to_string()));
+
+        self.own_client_id(&claimed.unwrap_or_default())
     }
 
     pub(super) async fn earlier_changes(&self) {

@@ -54,6 +54,16 @@ impl Filter {
         }
     }
 
+    /// The inverse of [`Self::from_expression`].
+    #[must_use]
+    pub fn to_expression(&self) -> v2::FilterExpression {
+        let kind = match self {
+            Self::Tags(_) => v2::FilterType::Tag,
+            Self::Sql(_) => v2::FilterType::Sql,
+        };
+        v2::FilterExpression { r#type: kind.into(), expression: self.to_string() }
+    }
+
     /// Whether the message matches.
     #[must_use]
     pub fn matches(&self, message: &v2::Message) -> bool {

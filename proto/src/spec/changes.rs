@@ -23,6 +23,10 @@ pub fn group_change(old: Option<&GroupSpec>, new: &GroupSpec) -> GroupSpec {
     change.notify_disabled = changed(before.notify_disabled, new.notify_disabled);
     change.expire_unread = changed(before.expire_unread, new.expire_unread);
     change.ignore_order = changed(before.ignore_order, new.ignore_order);
+    if before.lane != new.lane {
+        // A lane without a base is refused, so the removal of a lane's settings is not dropped.
+        change.lane = Some(new.lane.clone().unwrap_or_default());
+    }
     change.request_modes = table_change(&before.request_modes, &new.request_modes);
     change.attributes = table_change(&before.attributes, &new.attributes);
     change

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::values::{format_duration, permission_word, type_names};
 use crate::{
-    admin::{GroupSpec, RetryBackoff, SpecDifference, TopicHost, TopicSpec},
+    admin::{GroupSpec, LaneSpec, RetryBackoff, SpecDifference, TopicHost, TopicSpec},
     units::format_size,
 };
 
@@ -91,7 +91,8 @@ pub fn group_settings(spec: &GroupSpec) -> Settings {
         ("expire_unread", spec.expire_unread().to_string()),
         ("informational", spec.informational().to_owned()),
     ];
-    let given = plain.into_iter().filter(|(_, value)| !value.is_empty());
+    let of_lane = spec.lane.iter().flat_map(LaneSpec::settings);
+    let given = plain.into_iter().chain(of_lane).filter(|(_, value)| !value.is_empty());
     let mut settings: Settings = given.map(|(key, value)| (key.to_owned(), value)).collect();
     for (table, values) in
         [("request_modes", &spec.request_modes), ("attributes", &spec.attributes)]

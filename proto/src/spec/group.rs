@@ -9,6 +9,7 @@ use crate::{
         Attributes, GroupConfig, GroupOptions, GroupSpec, LimitedKind, RetryBackoff, SpecParts,
         SwitchGroup,
     },
+    filter::InvalidFilter,
     lite::{AllGroupAttributes, InvalidAttribute},
 };
 
@@ -35,6 +36,8 @@ pub enum InvalidSpec {
     Name(#[from] InvalidName),
     #[error(transparent)]
     Attribute(#[from] InvalidAttribute),
+    #[error("lane filter: {0}")]
+    LaneFilter(#[from] InvalidFilter),
     #[error("{field}: {why}")]
     Field { field: &'static str, why: &'static str },
 }
@@ -136,6 +139,7 @@ impl StoredGroup {
             informational: Some(options.informational.clone()),
             request_modes: request_modes(options),
             attributes: attributes.values.clone(),
+            lane: options.lane.clone(),
         }
     }
 
@@ -210,6 +214,10 @@ impl StoredGroup {
         }
         if let Some(informational) = &change.informational {
             options.informational.clone_from(informational);
+            options.version = version;
+        }
+        if let Some(lane) = &change.lane {
+            options.lane = Some(lane.applied_to(&change.group, options.lane.as_ref())?);
             options.version = version;
         }
         if change.request_modes.is_empty() {

@@ -16,6 +16,7 @@ mod changes;
 mod differences;
 mod group;
 mod hosts;
+mod lane;
 mod listing;
 mod order;
 #[cfg(test)]

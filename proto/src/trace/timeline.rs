@@ -69,6 +69,7 @@ pub fn merge(
     if is_traced && !may_have_gaps {
         mark_skips(&mut events);
     }
+    explain_lanes(&mut events);
 
     events.extend(gaps);
     sort(&mut events);
@@ -92,7 +93,7 @@ pub fn passage(timeline: &QueryTracesResponse, group: &str) -> Option<Passage> {
         Some(Passage::Delivered)
     } else if !timeline.is_traced || timeline.may_have_gaps || !has_history(timeline) {
         None
-    } else if kinds.contains(&Kind::Filtered) {
+    } else if kinds.contains(&Kind::Filtered) || kinds.contains(&Kind::LeftToLane) {
         Some(Passage::Filtered)
     } else {
         (!kinds.contains(&Kind::SetAside)).then_some(Passage::Skipped)
@@ -222,6 +223,31 @@ fn mark_skips(events: &mut [TraceEvent]) {
     for event in events {
         if event.kind() == Kind::Committed && !read.contains(&reader(event)) {
             event.set_kind(Kind::Skipped);
+        }
+    }
+}
+
+/// A lane and its base each pass over the other's messages, which they record as filtered. The trace
+/// names the lane that took a message, and leaves out the lanes that did not.
+fn explain_lanes(events: &mut Vec<TraceEvent>) {
+    let mut takers = HashMap::new();
+    for event in events.iter().filter(|event| !event.lane_of.is_empty()) {
+        if event.kind().is_delivery() || event.kind() == Kind::ReturnedToBase {
+            takers.insert((event.message_id.clone(), event.lane_of.clone()), event.group.clone());
+        }
+    }
+    let taker =
+        |event: &TraceEvent, base: &str| takers.get(&(event.message_id.clone(), base.to_owned()));
+
+    events.retain(|event| {
+        let is_passing = matches!(event.kind(), Kind::Filtered | Kind::Committed | Kind::Skipped);
+        let is_bystander = || taker(event, &event.lane_of) != Some(&event.group);
+        !(is_passing && !event.lane_of.is_empty() && is_bystander())
+    });
+    for event in events.iter_mut().filter(|event| event.kind() == Kind::Filtered) {
+        if let Some(lane) = taker(event, &event.group) {
+            event.set_kind(Kind::LeftToLane);
+            event.detail.clone_from(lane);
         }
     }
 }

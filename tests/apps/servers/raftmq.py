@@ -69,6 +69,10 @@ class RaftMq(Servers):
         for name, is_ordered in ordered.items():
             self._mqadmin("updateSubGroup", "-g", name, "-o", str(is_ordered).lower())
 
+    def create_lane(self, lane: str, base: str, expression: str, fallback: str) -> None:
+        flags = ("--laneOf", base, "--laneFilter", expression, "--laneFallback", fallback)
+        self._mqadmin("updateSubGroup", "-g", lane, *flags)
+
     def _start_group(self, group: str) -> None:
         self.replicas[group] = REPLICAS
         for node in REPLICAS:

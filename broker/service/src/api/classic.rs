@@ -16,7 +16,7 @@ use proto::hop_rpc::Reader;
 use proto::{ConsumerGroup, Queue, QueueId, QueueOffset, Timestamp, Topic, TransactionId, v2};
 use raft::Batching;
 
-use super::classic_sends::{parse_queue as queue, store_batch};
+use super::classic_sends::{code_of, parse_queue as queue, store_batch};
 use super::{adapter::BrokerAdapter, status};
 use crate::machine::{CommitOffset, QueueLocks, Verdict};
 use crate::monitoring::{REMOTING, Rpc};
@@ -94,8 +94,11 @@ impl BrokerAdapter {
                 .map(|status| Response { status: Some(status), ..Response::default() }),
         };
         if let Some(rpc) = rpc {
-            let status = response.as_ref().ok().and_then(|response| response.status.as_ref());
-            let code = status.map_or(0, |status| status.code);
+            let code = match &response {
+                Ok(response) if !response.sends.is_empty() => code_of(&response.sends),
+                Ok(response) => response.status.as_ref().map_or(0, |status| status.code),
+                Err(_) => 0,
+            };
             self.broker.replica.metrics.call_completed(REMOTING, rpc, code, start.elapsed());
         }
         response.map(|response| Response { offset_before, ..response })

@@ -1,7 +1,8 @@
 //! The sends of classic clients: rounds, and the batches that access points repeat alone.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use gateway_core::status::is_unavailable;
 use proto::hop_rpc::{BatchResult, RoundResult, RoundSend, SendBatch};
 use proto::{ClientId, Queue, QueueId, classic};
 
@@ -39,7 +40,9 @@ pub(super) async fn store_batch(
         (client.clone(), wrapped)
     });
     let queues = vec![QueueSends { destination, sends: sends.collect() }];
-    let outcomes = broker.send.store_classic(queues, Waiting::Allowed, deadline).await;
+    let waiting =
+        Waiting::Allowed { quota_delay: Duration::from_millis(batch.max_delay_ms.into()) };
+    let outcomes = broker.send.store_classic(queues, waiting, deadline).await;
     let groups = ticket_groups(broker, &outcomes);
     let result = batch_result(outcomes, QueueIds { named: named.id, physical: queue.id })?;
     let queues = result.queue_ids.into_iter().map(|id| classic::Queue { id, ..Default::default() });
@@ -103,8 +106,14 @@ pub(super) async fn store_round(
         let mut sends =
             Vec::with_capacity(same_queue.iter().map(|request| request.sends.len()).sum());
         for batch in same_queue {
-            taken.push((!batch.sends.is_empty()).then_some((ids, batch.sends.len())));
+            // A batch that must wait for a quota does so alone, and delays no other.
             let client = batch.client_id.parse::<ClientId>().ok();
+            let topic = &destination.queue.topic;
+            if broker.quotas.would_delay(client.as_ref(), topic, batch.sends.len()) {
+                batch.sends.clear();
+            }
+
+            taken.push((!batch.sends.is_empty()).then_some((ids, batch.sends.len())));
             sends.extend(batch.sends.drain(..).map(|send| (client.clone(), send)));
         }
         queues.push(QueueSends { destination, sends });
@@ -116,17 +125,27 @@ pub(super) async fn store_round(
     let mut outcomes =
         broker.send.store_classic(queues, Waiting::Never, deadline).await.into_iter();
     let took = start.elapsed();
-    let ok = status::ok().code;
     for batch in taken {
         let finished =
             batch.map(|(ids, sends)| result_in_round(outcomes.by_ref().take(sends).collect(), ids));
-        if finished.as_ref().is_some_and(|response| !response.sends.is_empty()) {
-            broker.replica.metrics.call_completed(REMOTING, Rpc::Send, ok, took);
+        if let Some(response) = finished.as_ref().filter(|response| !response.sends.is_empty()) {
+            let code = code_of(&response.sends);
+            broker.replica.metrics.call_completed(REMOTING, Rpc::Send, code, took);
         }
         result.batches.push(finished.unwrap_or_default());
     }
     result.has_many_sends = broker.replica.group.has_many_sends();
     result
+}
+
+/// The code under which a batch is counted: that of its first refused send. A send that belongs to
+/// another broker group is not refused, since the access point passes it on.
+pub(super) fn code_of(sends: &[classic::SendResult]) -> i32 {
+    let ok = status::ok().code;
+    let mut statuses = sends.iter().filter_map(|send| send.status.as_ref());
+
+    let refused = statuses.find(|status| status.code != ok && !is_unavailable(Some(status)));
+    refused.map_or(ok, |status| status.code)
 }
 
 /// A batch is also repeated if it may have failed only because of its round: the round ended with the

@@ -105,6 +105,7 @@ fn code(error: &Error) -> Code {
         Error::MixedMessageGroups => Code::IllegalMessageGroup,
         Error::NotWritable(_)
         | Error::NotReadable(_)
+        | Error::LaneRefused { .. }
         | Error::BroadcastDisabled(_)
         | Error::LogicalQueueElsewhere(_)
         | Error::QueueBeingAdded(_) => Code::Forbidden,
@@ -187,9 +188,11 @@ fn message_code(message: &InvalidMessage) -> Code {
 fn rejection_code(rejection: Rejection) -> Code {
     match rejection {
         Rejection::TopicNotFound => Code::TopicNotFound,
-        Rejection::TopicNotWritable | Rejection::TopicNotReadable | Rejection::GroupDisabled => {
-            Code::Forbidden
-        }
+        Rejection::TopicNotWritable
+        | Rejection::TopicNotReadable
+        | Rejection::GroupDisabled
+        | Rejection::LaneClosed
+        | Rejection::LaneNotClosed => Code::Forbidden,
         Rejection::GroupNotFound => Code::ConsumerGroupNotFound,
         Rejection::InvalidHandle => Code::InvalidReceiptHandle,
         Rejection::OffsetOutOfRange { .. } | Rejection::OffsetReset { .. } => Code::IllegalOffset,

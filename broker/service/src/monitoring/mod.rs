@@ -20,6 +20,7 @@ pub(crate) mod registry;
 mod rocketmq;
 pub(crate) mod standby;
 pub(crate) mod tier;
+mod users;
 
 pub(crate) use evictions::EvictionCause;
 pub(crate) use label::{REMOTING, Rpc};

@@ -1,4 +1,4 @@
-//! A metric family whose series can be removed by topic and consumer group. The library's `Family`
+//! A metric family whose series can be removed by their labels. The library's `Family`
 //! cannot list its label sets.
 
 use std::collections::HashMap;
@@ -26,13 +26,13 @@ pub(crate) struct NamedFamily<L, M> {
     create: fn() -> M,
 }
 
-impl<L: Named, M: Clone + Default> Default for NamedFamily<L, M> {
+impl<L: Clone + Eq + Hash, M: Clone + Default> Default for NamedFamily<L, M> {
     fn default() -> Self {
         Self::new(M::default)
     }
 }
 
-impl<L: Named, M: Clone> NamedFamily<L, M> {
+impl<L: Clone + Eq + Hash, M: Clone> NamedFamily<L, M> {
     pub(crate) fn new(create: fn() -> M) -> Self {
         Self { series: Arc::default(), create }
     }
@@ -45,6 +45,16 @@ impl<L: Named, M: Clone> NamedFamily<L, M> {
         series.entry(labels.clone()).or_insert_with(self.create).clone()
     }
 
+    /// `is_gone` runs without the lock, so it may read the state.
+    pub(super) fn remove_if(&self, is_gone: impl Fn(&L) -> bool) {
+        let all = Vec::from_iter(self.series.read().keys().cloned());
+        for labels in all.iter().filter(|labels| is_gone(labels)) {
+            self.series.write().remove(labels);
+        }
+    }
+}
+
+impl<L: Named, M: Clone> NamedFamily<L, M> {
     pub(crate) fn retain(&self, keep: &mut Keep<'_>) {
         self.series.write().retain(|labels, _| {
             let (topic, group) = labels.names();
@@ -53,7 +63,7 @@ impl<L: Named, M: Clone> NamedFamily<L, M> {
     }
 }
 
-impl<L: Named + EncodeLabelSet, M: Clone + EncodeMetric + TypedMetric> EncodeMetric
+impl<L: Clone + EncodeLabelSet, M: Clone + EncodeMetric + TypedMetric> EncodeMetric
     for NamedFamily<L, M>
 {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {

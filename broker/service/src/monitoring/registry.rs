@@ -36,6 +36,7 @@ use super::rates::{Rates, Tally};
 use super::rocketmq::Events;
 use super::standby::StandbyGauges;
 use super::tier::TierMetrics;
+use super::users::UserMetrics;
 use crate::machine::{Count, RecallOutcome, RetentionStats, Series, Unresolved, Verdict};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -133,6 +134,7 @@ pub struct Metrics {
     pub active_groups: ActiveGroups,
     pub(crate) evictions: Evictions,
     pub(crate) guards: GuardMetrics,
+    pub(crate) users: UserMetrics,
     pub placement: PlacementMetrics,
     pub peers: PeerGauges,
     pub standby: StandbyGauges,
@@ -303,6 +305,7 @@ impl Metrics {
         Metrics {
             evictions: Evictions::register(&mut registry),
             guards: GuardMetrics::register(&mut registry),
+            users: UserMetrics::register(&mut registry),
             placement: PlacementMetrics::register(&mut registry),
             peers: PeerGauges::register(&mut registry),
             standby: StandbyGauges::register(&mut registry),

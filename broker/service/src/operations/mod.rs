@@ -7,6 +7,7 @@ pub mod clients;
 pub mod dead_letters;
 pub mod delivery;
 pub mod handover;
+mod lanes;
 pub mod lite;
 pub mod messages;
 pub mod offsets;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::admin::{Pending, error::Cause};
 use proto::{
-    BrokerName, InvalidFilter, InvalidMessage, InvalidName, InvalidRecallHandle,
+    BrokerName, ConsumerGroup, InvalidFilter, InvalidMessage, InvalidName, InvalidRecallHandle,
     InvalidReceiptHandle, InvalidTransactionId, Topic,
 };
 use raft::{LogOffset, ProposeError};
@@ -77,6 +77,9 @@ pub enum Error {
     /// The topic does not permit receiving.
     #[error("no readable queue: topic {0} does not permit receiving")]
     NotReadable(Topic),
+    /// A member of a lane asks for messages that the lane cannot take.
+    #[error("lane {lane} gets no messages: {why}")]
+    LaneRefused { lane: ConsumerGroup, why: String },
     /// Messages of several message groups in one request.
     #[error("the messages of one request must be of one message group")]
     MixedMessageGroups,
@@ -210,12 +213,12 @@ pub enum Error {
         reason: String,
     },
     #[error("consumer group {group} cannot forget topic {topic}: {why}")]
-    NotForgettable { group: proto::ConsumerGroup, topic: Topic, why: String },
+    NotForgettable { group: ConsumerGroup, topic: Topic, why: String },
     /// Removing the topic would lose this pending work.
     #[error("the topic is not drained on this broker: {}", listed(.0))]
     NotDrained(Vec<Pending>),
     #[error("consumer group {0} may not broadcast: its consumeBroadcastEnable is false")]
-    BroadcastDisabled(proto::ConsumerGroup),
+    BroadcastDisabled(ConsumerGroup),
     #[error("queue {} of the static topic {} is on another broker", .0.id, .0.topic)]
     LogicalQueueElsewhere(proto::Queue),
     #[error("queue {} of topic {} is being added: send to another queue, or try again", .0.id, .0.topic)]
@@ -336,6 +339,7 @@ impl Error {
             | Error::TopicNotFound(_)
             | Error::NotWritable(_)
             | Error::NotReadable(_)
+            | Error::LaneRefused { .. }
             | Error::MixedMessageGroups
             | Error::Unsupported(_)
             | Error::InvisibleTooSmall { .. }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use commitlog::{CheckedRange, ReadMode, position::LogOffset};
+use commitlog::{CheckedRange, ReadMode};
 use proto::{Topic, encoded_message::borrowed::BorrowedMessage};
 
 use super::error::{Error, store};
@@ -135,20 +135,21 @@ impl View {
         }
     }
 
-    /// Lets `inspect` see messages, omitting those that have expired. Each comes with the position
+    /// Lets `inspect` see messages, omitting those that have expired. Each comes with the place
     /// where it was seen. A lost message is empty.
     pub(crate) fn inspect_retained<'a, T>(
         &'a self,
         topic: &'a Topic,
         messages: &[MessageRef],
-        inspect: impl Fn(LogOffset, &BorrowedMessage<'_>) -> T,
+        inspect: impl Fn(MessageRef, &BorrowedMessage<'_>) -> T,
     ) -> Result<impl Iterator<Item = Result<T, Error>>, Error> {
         let mut reader = MessageReader::new(self, topic, messages.iter().copied())?;
-        Ok(messages.iter().filter_map(move |&MessageRef { position, len, .. }| {
+        Ok(messages.iter().filter_map(move |&at| {
+            let MessageRef { position, len, .. } = at;
             let stored = reader.read_next(&mut ResponseSize::unlimited()).transpose();
             let stored = stored.or_else(|| self.is_lost(position).then_some(Ok(Bytes::new())))?;
             Some(stored.and_then(|bytes| match BorrowedMessage::read(&bytes) {
-                Ok(message) => Ok(inspect(position, &message)),
+                Ok(message) => Ok(inspect(at, &message)),
                 Err(error) => Err(Error::unreadable(position, len, &error)),
             }))
         }))

@@ -87,6 +87,7 @@ prefixes! {
     LAST_ACTIVE = 0x58, "last-active";
     EXPIRED_UNREAD = 0x59, "expired-unread";
     FORGOTTEN = 0x5a, "forgotten";
+    DIVISION = 0x5b, "division";
     LEVEL = 0x5f, "level";
     TIER = 0x60, "tier";
     TIERED_TOPIC = 0x61, "tiered-topic";

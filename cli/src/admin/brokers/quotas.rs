@@ -26,6 +26,9 @@ pub(crate) struct QuotaTarget {
     /// Limits sends from and deliveries to this client.
     #[arg(short = 'i', long = "clientId", group = "of")]
     client: Option<ClientId>,
+    /// Limits sends from and deliveries to all clients of this user together.
+    #[arg(short = 'u', long = "username", alias = "user", group = "of")]
+    user: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -76,7 +79,8 @@ impl UpdateQuota {
             QuotaTarget { topic: Some(topic), .. } => (LimitedKind::Topic, topic.to_string()),
             QuotaTarget { consumers: Some(group), .. } => (LimitedKind::Group, group.to_string()),
             QuotaTarget { client: Some(client), .. } => (LimitedKind::Client, client.to_string()),
-            QuotaTarget { .. } => bail!("give one of -t, -g and -i"),
+            QuotaTarget { user: Some(user), .. } => (LimitedKind::User, user.clone()),
+            QuotaTarget { .. } => bail!("give one of -t, -g, -i and -u"),
         };
         Ok(Quota {
             kind: kind.into(),
@@ -110,6 +114,7 @@ pub(crate) fn entry(quota: Quota) -> QuotaEntry {
         LimitedKind::Topic => "topic",
         LimitedKind::Group => "consumer group",
         LimitedKind::Client => "client",
+        LimitedKind::User => "user",
         LimitedKind::Unspecified => "unknown",
     };
     let Quota { name, messages_per_second, bytes_per_second, .. } = quota;

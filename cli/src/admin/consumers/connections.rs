@@ -73,6 +73,7 @@ struct Connections<'a> {
 struct Client<'a> {
     client_id: &'a str,
     group: &'a str,
+    user: Option<&'a str>,
     last_seen_ms_ago: u64,
     #[serde(flatten)]
     details: ClientDetails<'a>,
@@ -101,8 +102,17 @@ impl<'a> ClientDetails<'a> {
 }
 
 fn report(connections: &[Connection], conflicts: &[String]) -> Report {
-    let header =
-        ["client id", "type", "group", "address", "language", "version", "last seen", "topics"];
+    let header = [
+        "client id",
+        "type",
+        "group",
+        "address",
+        "language",
+        "version",
+        "last seen",
+        "user",
+        "topics",
+    ];
     let mut rows = Rows::new(header);
     let mut clients = Vec::new();
     for one in connections {
@@ -114,11 +124,13 @@ fn report(connections: &[Connection], conflicts: &[String]) -> Report {
             one.language.clone(),
             version(one),
             format!("{} ms ago", one.last_seen_ms_ago),
+            one.user.clone(),
             topics(one),
         ]);
         clients.push(Client {
             client_id: &one.client_id,
             group: &one.group,
+            user: Some(one.user.as_str()).filter(|user| !user.is_empty()),
             last_seen_ms_ago: one.last_seen_ms_ago,
             details: ClientDetails::of(one),
         });

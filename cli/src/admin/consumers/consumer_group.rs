@@ -13,11 +13,13 @@ use proto::{
     lite::AllGroupAttributes,
     spec::{Order, attribute_changes},
 };
+use raftmq_admin::wording;
 use serde::Serialize;
 
 use super::{
     backoff::{self, ExponentialDelays},
     group_options::{self, ChangedOptions},
+    lanes::{LaneFlags, LaneSettings},
 };
 use crate::{
     admin::{
@@ -73,6 +75,8 @@ pub(crate) struct Update {
     /// consumer group has not consumed. false: those stay [default for a new group: false].
     #[arg(long = "expireUnread", alias = "expire-unread", action = ArgAction::Set)]
     expire_unread: Option<bool>,
+    #[command(flatten)]
+    lane: LaneFlags,
 }
 
 #[derive(Serialize)]
@@ -86,13 +90,16 @@ struct Updated<'a> {
     max_attempts: u32,
     backoff_ms: Vec<u64>,
     exponential_backoff: Option<ExponentialDelays>,
+    lane: Option<LaneSettings>,
 }
 
 impl Update {
     pub(crate) async fn run(self, session: &Session) -> Result<Report> {
         let session = &session.within(self.only_cluster(session).await?.as_deref()).await?;
         let is_new = find(session, &self.group).await?.is_none();
-        let altered = specs::alter(session, specs::group_request(self.change(is_new)?)).await?;
+        let lane = self.lane.change(session, &self.group).await?;
+        let change = GroupSpec { lane, ..self.change(is_new)? };
+        let altered = specs::alter(session, specs::group_request(change)).await?;
 
         let done = if altered.created { "created" } else { "updated" };
         let spec = altered.group.unwrap_or_default();
@@ -107,6 +114,7 @@ impl Update {
             max_attempts: spec.max_attempts(),
             backoff_ms: backoff.steps_ms,
             exponential_backoff: backoff.exponential.map(ExponentialDelays::of),
+            lane: spec.lane.clone().map(Into::into),
         };
 
         let attributes = AllGroupAttributes::parse(&spec.attributes)?;
@@ -126,7 +134,10 @@ impl Update {
 
         let of_unread = self.expire_unread.map(unread::describe_group);
         let grace = (self.expire_unread == Some(true)).then_some(unread::AFTER_GRACE);
-        Ok(of_unread.into_iter().chain(grace).fold(Report::new(json).line(text), Report::line))
+        let of_lane = spec.lane.as_ref().map(|lane| wording::lane(&spec.group, lane).to_string());
+
+        let report = of_lane.into_iter().fold(Report::new(json).line(text), Report::line);
+        Ok(of_unread.into_iter().chain(grace).fold(report, Report::line))
     }
 
     /// The cluster that `-c` names, or that the broker of `-b` belongs to.

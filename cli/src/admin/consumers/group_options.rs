@@ -1,4 +1,5 @@
-//! The options of consumer groups: `expire_unread`, `ignore_order`, and those that only classic clients use.
+//! The options of consumer groups: `expire_unread`, `ignore_order`, lanes, and those that only
+//! classic clients use.
 
 use std::ops::Not;
 
@@ -8,6 +9,7 @@ use proto::{
 };
 use serde::Serialize;
 
+use super::lanes::LaneSettings;
 use crate::{admin::session::Session, failure::Failure};
 
 /// The options of one group, or of all if `group` is empty.
@@ -29,6 +31,8 @@ pub(super) struct ChangedOptions {
     expire_unread: bool,
     #[serde(skip_serializing_if = "Not::not")]
     ignore_order: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lane: Option<LaneSettings>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pop_topics: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -43,6 +47,7 @@ impl ChangedOptions {
             retry_enable: options.retries_disabled.then_some(false),
             expire_unread: options.expire_unread,
             ignore_order: options.ignore_order,
+            lane: options.lane.map(Into::into),
             pop_topics: options.pop_topics,
             pull_topics: options.pull_topics,
         }

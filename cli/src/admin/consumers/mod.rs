@@ -11,6 +11,7 @@ pub(super) mod group_options;
 pub(super) mod handovers;
 mod held_back;
 pub(super) mod in_flight;
+pub(crate) mod lanes;
 mod obstacles;
 pub(super) mod offsets;
 pub(super) mod progress;

@@ -11,7 +11,10 @@ use proto::admin::{
     ListStatsRequest, QueueProgress, TopicInfo,
 };
 use proto::{ConsumerGroup, Topic, v2::MessageType};
+use raftmq_admin::wording;
 use serde::Serialize;
+
+use super::lanes;
 
 use super::connections::{connections, is_producer};
 use super::consumer_group::{find, lag, reachable_queues};
@@ -68,6 +71,7 @@ struct Findings<'a> {
     expired_unread: &'a [Expired<'a>],
     unordered_fifo_topics: BTreeSet<&'a str>,
     rollouts: &'a [Rollout<'a>],
+    lanes: Vec<lanes::Lane<'a>>,
     obstacles: Vec<Obstacle<'a>>,
 }
 
@@ -103,13 +107,16 @@ impl Progress {
 
     async fn of_one(&self, session: &Session, group: &ConsumerGroup) -> Result<Report> {
         // Each read waits for a broker group that is down, so they run side by side.
-        let (all, (parts, stats_failure), topics) = tokio::join!(
+        let (all, (mut parts, stats_failure), topics) = tokio::join!(
             reachable_queues(session, group.as_str(), None),
             list_stats(session, group.to_string()),
             lookup::topics(session),
         );
         let all = all?;
         let only = self.topic.as_ref();
+        if let Some(only) = only {
+            lanes::restrict(&mut parts, only);
+        }
         let obstacles = Obstacles::of(group, &parts, only.map(Topic::as_str));
 
         // A group whose settings were deleted may still have offsets, and one that is refused has neither.
@@ -180,6 +187,7 @@ impl Progress {
                 expired_unread: &expired,
                 unordered_fifo_topics: unordered_fifo_topics(&parts, only),
                 rollouts: &rollouts,
+                lanes: lanes::list(&parts),
                 obstacles: obstacles.json(),
             }),
         };
@@ -197,10 +205,14 @@ impl Progress {
             format!("lost through expire_unread: {messages} unread messages of {topic}")
         }));
         lines.extend(rollouts.iter().flat_map(Rollout::lines));
+        for lane in wording::lanes(&parts) {
+            lines.push(lane.rule.to_string());
+            lines.extend(lane.states.iter().map(|state| format!("  {state}")));
+        }
         lines.extend(obstacles.lines());
         if let Some(error) = stats_failure {
             lines.push(format!(
-                "warning: lost messages, rollouts and obstacles may be missing: {error}"
+                "warning: lost messages, rollouts, lanes and obstacles may be missing: {error}"
             ));
         }
         Ok(lines.into_iter().fold(report, Report::line))

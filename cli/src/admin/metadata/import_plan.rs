@@ -142,7 +142,8 @@ impl Plan {
 
     pub(super) async fn apply(self, session: &Session) -> Result<()> {
         let total = self.steps.len();
-        let Err((done, error)) = run_all(session, "changes", vec![self.steps]).await else {
+        let (later, first) = self.steps.into_iter().partition(|(_, step)| step.needs_others());
+        let Err((done, error)) = run_all(session, "changes", vec![first, later]).await else {
             return Ok(());
         };
         Err(error).context(format!("at least {done} of {total} changes made (safe to repeat)"))

@@ -14,6 +14,7 @@ use super::{
     file::{ImportedTopic, Metadata},
     rocketmq_metadata::{MAX_RETRIES, is_system_topic},
 };
+use crate::admin::consumers::lanes::LaneSettings;
 use crate::admin::{brokers::quotas::QuotaEntry, consumers::backoff, topics::attributes};
 
 #[derive(Deserialize)]
@@ -74,6 +75,7 @@ struct GroupEntry {
     expire_unread: bool,
     #[serde(default)]
     ignore_order: bool,
+    lane: Option<LaneSettings>,
     #[serde(default)]
     pop_topics: Vec<String>,
     #[serde(default)]
@@ -206,11 +208,12 @@ impl Metadata {
             .chain(&entry.pull_topics)
             .try_for_each(|name| Topic::check(name))?;
         self.add_group_options(&entry.group, enabled, [entry.pop_topics, entry.pull_topics]);
-        if entry.expire_unread || entry.ignore_order {
+        if entry.expire_unread || entry.ignore_order || entry.lane.is_some() {
             let options = self.group_options.entry(entry.group.clone()).or_default();
             options.group.clone_from(&entry.group);
             options.expire_unread = entry.expire_unread;
             options.ignore_order = entry.ignore_order;
+            options.lane = entry.lane.map(Into::into);
         }
         self.groups.push(GroupConfig {
             group: entry.group,
@@ -230,7 +233,8 @@ impl Metadata {
             "topic" => name.parse::<Topic>().map(|_| LimitedKind::Topic)?,
             "consumer group" => name.parse::<ConsumerGroup>().map(|_| LimitedKind::Group)?,
             "client" => name.parse::<ClientId>().map(|_| LimitedKind::Client)?,
-            _ => bail!("{of:?} is not topic, consumer group or client"),
+            "user" => proto::acl::check_user_name(&name).map(|()| LimitedKind::User)?,
+            _ => bail!("{of:?} is not topic, consumer group, client or user"),
         };
         let kind = kind.into();
         self.quotas.push(Quota { kind, name, messages_per_second, bytes_per_second, version: 0 });

@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow};
 use futures::{StreamExt as _, stream};
 use proto::{
-    admin::{AlterSpecRequest, change_request::Change},
+    admin::{AlterSpecRequest, GroupSpec, LaneSpec, LimitedKind, change_request::Change},
     users::change_user_request::Change as UserChange,
 };
 
@@ -32,6 +32,21 @@ pub(crate) enum Step {
 }
 
 impl Step {
+    pub(crate) fn group(&self) -> Option<&GroupSpec> {
+        let Self::Alter(request) = self else { return None };
+        request.group.as_ref()
+    }
+
+    pub(crate) fn lane(&self) -> Option<&LaneSpec> {
+        self.group()?.lane.as_ref()
+    }
+
+    /// Whether it must follow the other changes: a lane needs its base, and a quota its user.
+    pub(crate) fn needs_others(&self) -> bool {
+        let is_of_user = matches!(self, Self::Change(Change::PutQuota(quota)) if quota.kind() == LimitedKind::User);
+        is_of_user || self.lane().is_some()
+    }
+
     async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Alter(request) => alter(session, *request).await.map(drop),

@@ -46,6 +46,7 @@ pub(crate) async fn alter(
 ) -> Result<AlterSpecResponse, Failure> {
     let wants_expiry = expires_unread(request.topic.as_ref(), request.group.as_ref());
     let wants_no_order = request.group.as_ref().is_some_and(GroupSpec::ignore_order);
+    let wants_lane = request.group.as_ref().is_some_and(|spec| spec.lane.is_some());
     let wants_spread = request.topic.as_ref().is_some_and(TopicSpec::dedup_spread);
     let accepts_conflicts =
         request.topic.as_ref().is_some_and(|topic| topic.dedup_refuse_conflicts == Some(false));
@@ -54,6 +55,12 @@ pub(crate) async fn alter(
     if wants_expiry && !expires_unread(response.topic.as_ref(), response.group.as_ref()) {
         let why = "the access point does not know expire_unread, and has taken only the rest of the \
                    change; upgrade it, and repeat the command";
+        return Err(Failure::Rejected(why.to_owned()));
+    }
+
+    if wants_lane && response.group.as_ref().is_none_or(|spec| spec.lane.is_none()) {
+        let why = "the access point does not know lanes, and has stored an ordinary consumer group, \
+                   which gets all messages; upgrade it, and repeat the command";
         return Err(Failure::Rejected(why.to_owned()));
     }
 

@@ -1,6 +1,7 @@
 //! apply.
 
 use std::{
+    collections::HashSet,
     io::{self, Write as _},
     path::PathBuf,
 };
@@ -119,7 +120,7 @@ impl Apply {
             keep_unread::check(session, &drifts).await.context("nothing was changed")?;
         }
         let expires_unread = warn_of_expiry(session, &drifts).await;
-        let checks = vec![drifts.iter().filter_map(dry_run_of).collect()];
+        let checks = vec![dry_runs(&drifts)];
         let checked = run_all(session, "checking", checks).await.map_err(|(_, error)| error);
         if self.dry_run {
             // A user who may only read can still look for drift.
@@ -235,23 +236,35 @@ async fn warn_of_expiry(session: &Session, drifts: &[Drift]) -> bool {
     preview.warn("with the retention of the files", "apply with higher limits")
 }
 
-/// Lets the brokers authorize and validate a change of a topic or a consumer group.
-fn dry_run_of(drift: &Drift) -> Option<(String, Step)> {
-    let Step::Alter(request) = &drift.step else { return None };
-    let mut request = request.clone();
-    request.dry_run = true;
-    Some((drift.title(), Step::Alter(request)))
+/// Lets the brokers authorize and validate the changes of topics and consumer groups. They cannot
+/// check a lane whose base this run creates.
+fn dry_runs(drifts: &[Drift]) -> Vec<(String, Step)> {
+    let created = drifts.iter().filter(|drift| drift.action == Action::Create);
+    let created: HashSet<_> =
+        created.filter_map(|drift| Some(&drift.step.group()?.group)).collect();
+
+    let dry_run = |drift: &Drift| {
+        let Step::Alter(request) = &drift.step else { return None };
+        if drift.step.lane().is_some_and(|lane| created.contains(&lane.base)) {
+            return None;
+        }
+        let mut request = request.clone();
+        request.dry_run = true;
+        Some((drift.title(), Step::Alter(request)))
+    };
+    drifts.iter().filter_map(dry_run).collect()
 }
 
 /// Deletions follow the other changes, so that a failed run deletes nothing. The session's own user
 /// comes last, because it may lose its rights.
 fn stages(session: &Session, drifts: Vec<Drift>) -> Vec<Vec<(String, Step)>> {
     let own = session.operator.connector.user();
-    let mut stages = vec![Vec::new(); 4];
+    let mut stages = vec![Vec::new(); 5];
     for drift in drifts {
         let stage = match &drift.step {
-            Step::User { name, .. } if own == Some(name) => 3,
-            _ if drift.action == Action::Delete => 2,
+            Step::User { name, .. } if own == Some(name) => 4,
+            _ if drift.action == Action::Delete => 3,
+            step if step.needs_others() => 2,
             Step::Change(_) | Step::User { .. } => 1,
             Step::Alter(_) => 0,
         };

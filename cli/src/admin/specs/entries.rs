@@ -19,10 +19,11 @@ use crate::admin::session::specs::DEFAULT_QUEUES;
 pub(super) type Entry = Map<String, Value>;
 
 /// The keys of the `quotas` section.
-pub(super) const QUOTA_KINDS: [(&str, LimitedKind); 3] = [
+pub(super) const QUOTA_KINDS: [(&str, LimitedKind); 4] = [
     ("topics", LimitedKind::Topic),
     ("consumer_groups", LimitedKind::Group),
     ("clients", LimitedKind::Client),
+    ("users", LimitedKind::User),
 ];
 
 fn entry<const N: usize>(fields: [(&str, Option<Value>); N]) -> Entry {
@@ -121,6 +122,7 @@ pub(super) fn group(spec: &GroupSpec) -> Entry {
         ])),
         None => backoff.steps_ms.into_iter().map(format_duration).collect(),
     };
+    let lane = spec.lane.as_ref();
     let order = if spec.order() == Order::ByTopic { "auto".into() } else { spec.fifo().into() };
     entry([
         ("enabled", Some(spec.enabled().into())),
@@ -131,6 +133,10 @@ pub(super) fn group(spec: &GroupSpec) -> Entry {
         ("retry_queue", Some((!spec.retries_disabled()).into())),
         ("notify_members", Some((!spec.notify_disabled()).into())),
         ("expire_unread", Some(spec.expire_unread().into())),
+        ("lane_of", lane.map(|lane| lane.base.clone().into())),
+        ("lane_filter", lane.and_then(|lane| lane.filter.clone()).map(Into::into)),
+        ("lane_percent", lane.and_then(|lane| lane.percent).map(Into::into)),
+        ("lane_fallback", lane.map(|lane| format_duration(lane.fallback_ms()).into())),
         ("request_modes", table(&spec.request_modes)),
         ("attributes", table(&spec.attributes)),
     ])

@@ -286,6 +286,7 @@ pub(super) fn quota_kind(kind: LimitedKind) -> &'static str {
     match kind {
         LimitedKind::Topic => "quota of topic",
         LimitedKind::Group => "quota of consumer group",
+        LimitedKind::User => "quota of user",
         LimitedKind::Client | LimitedKind::Unspecified => "quota of client",
     }
 }

@@ -24,7 +24,9 @@ pub(super) fn named(kind: LimitedKind, name: &str, actions: Actions) -> Permissi
     match kind {
         LimitedKind::Topic => Permission::topic(name, actions),
         LimitedKind::Group => Permission::group(name, actions),
-        LimitedKind::Client | LimitedKind::Unspecified => Permission::cluster(actions),
+        LimitedKind::Client | LimitedKind::User | LimitedKind::Unspecified => {
+            Permission::cluster(actions)
+        }
     }
 }
 
@@ -42,8 +44,13 @@ pub(super) fn alter_spec(request: &admin::AlterSpecRequest) -> Vec<Permission> {
     // Only nodes send the parts, and a forwarded request has the permissions of the client's.
     let is_of_node = request.parts.is_some();
     let referred = request.group.iter().flat_map(referred_topics);
+    // A lane takes messages from its base.
+    let lanes = request.group.iter().filter_map(|spec| spec.lane.as_ref());
+    let bases = lanes.filter(|lane| !lane.base.is_empty());
+    let bases = bases.map(|lane| Permission::group(&lane.base, UPDATE));
 
-    topic.chain(group).chain(referred).chain(is_of_node.then(Permission::super_user)).collect()
+    let named = topic.chain(group).chain(referred).chain(bases);
+    named.chain(is_of_node.then(Permission::super_user)).collect()
 }
 
 /// The removal of a binding or a request mode needs no right on its topic.

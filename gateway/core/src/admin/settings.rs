@@ -2,7 +2,10 @@
 
 use proto::{
     BrokerName,
-    admin::{ChangeRequest, ChangeResponse, Error, LiveSetting, Quota, change_request::Change},
+    admin::{
+        ChangeRequest, ChangeResponse, Error, LimitedKind, LiveSetting, Quota,
+        change_request::Change,
+    },
     clock,
 };
 
@@ -54,6 +57,8 @@ impl AdminFanout {
     /// The time is a high enough version, unless an access point whose clock is ahead has made the
     /// last change. A leader then rejects it, and only then are the stored quotas read.
     async fn put_quota(&self, caller: &Caller, mut quota: Quota) -> Result<(), Error> {
+        check_effect(caller, &quota).map_err(rejected)?;
+
         quota.version = next_version(0);
         let mut responses = self.write_quota(caller, &quota).await?;
 
@@ -114,5 +119,28 @@ impl AdminFanout {
         let responses =
             Responses::of(vec![(group.clone(), response)], |response| response.error.take());
         responses.error().map_or(Ok(()), Err)
+    }
+}
+
+/// Refuses a quota that would limit nothing. Any quota may be lifted.
+fn check_effect(caller: &Caller, quota: &Quota) -> Result<(), String> {
+    let name = &quota.name;
+    let access = caller.access.as_ref().filter(|access| access.tenant().is_some());
+
+    match quota.kind() {
+        _ if quota.messages_per_second == 0 && quota.bytes_per_second == 0 => Ok(()),
+        LimitedKind::Client if name.contains('*') => Err(format!(
+            "a client's quota takes one id, so {name} would limit nothing; to limit all clients of a \
+             team, set the quota of its user"
+        )),
+        LimitedKind::User => match access {
+            Some(access) if access.knows_user(name) => Ok(()),
+            Some(_) => Err(format!("user {name} does not exist")),
+            None => Err("the quota of a user needs auth.mode = enforce".to_owned()),
+        },
+        LimitedKind::Topic
+        | LimitedKind::Group
+        | LimitedKind::Client
+        | LimitedKind::Unspecified => Ok(()),
     }
 }

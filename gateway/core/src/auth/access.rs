@@ -302,6 +302,11 @@ impl Access {
         &self.operation
     }
 
+    /// Whether any cluster has a user of this name.
+    pub(crate) fn knows_user(&self, name: &str) -> bool {
+        self.users().table.borrow().clusters.values().any(|users| users.get(name).is_some())
+    }
+
     pub(crate) fn users(&self) -> &UserStore {
         self.authorizer.users()
     }

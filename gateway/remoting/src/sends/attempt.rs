@@ -1,6 +1,7 @@
 //! One attempt to store sends outside a round, each at the broker groups where it belongs.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use gateway_core::status::{Refusal, remoting::Rejection};
@@ -92,6 +93,9 @@ impl Attempted {
     }
 }
 
+/// A quota delays a send only until this long before its deadline.
+const COMMIT_TIME: Duration = Duration::from_secs(1);
+
 async fn call_leader(
     sends: &[&PendingSend],
     target: &Target,
@@ -99,7 +103,14 @@ async fn call_leader(
 ) -> Result<Vec<StoredPart>, Rejection> {
     let last = sends[parts[parts.len() - 1].send];
     let PendingSend { call, prepared, .. } = last;
+    let oldest = &sends[parts[0].send].call;
+    let time_left = oldest.caller.deadline.saturating_duration_since(Instant::now());
     let request = Sends {
+        max_delay_ms: time_left
+            .saturating_sub(COMMIT_TIME)
+            .as_millis()
+            .try_into()
+            .unwrap_or(u32::MAX),
         queue: wire(&Queue { topic: prepared.queue.topic.clone(), id: target.queue }),
         create_queues: if may_create(last).await { prepared.create_queues } else { 0 },
         client_id: call.client_id(),

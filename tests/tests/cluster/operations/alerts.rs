@@ -88,10 +88,9 @@ async fn slow_and_refused_sends_and_elections_raise_alerts() {
     admin(&cluster, "updateQuota -t orders --messages 1").await;
     let rpc = cluster.nameservers[0].rpc();
     eventually("the quota refuses a send", CATCH_UP, async || {
-        rpc.send(&[producer.next_message().1], CATCH_UP)
-            .await
-            .err()
-            .ok_or_else(|| "accepted".to_owned())
+        // A smaller burst would only be delayed.
+        let burst = Vec::from_iter((0..20).map(|_| producer.next_message().1));
+        rpc.send(&burst, CATCH_UP).await.err().ok_or_else(|| "accepted".to_owned())
     })
     .await;
     admin(&cluster, &format!("transferLeader -b {}", cluster.broker_name)).await;

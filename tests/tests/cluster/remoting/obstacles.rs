@@ -66,10 +66,10 @@ async fn a_missing_member_and_each_setting_that_stops_deliveries_are_named() {
     }
 
     admin(&cluster, &format!("updateQuota -g {GROUP} --messages 1")).await;
-    eventually("the quota refuses a pull", DRAIN, async || {
-        (consumer.call(pull(0)).await.code != 0).then_some(()).ok_or_else(String::new)
-    })
-    .await;
+    // The third pull at the latest finds the bucket in debt, and is delayed or refused.
+    for _ in 0..3 {
+        consumer.call(pull(0)).await;
+    }
     assert_eq!(until_obstacle(&cluster, GROUP, "quota").await["client"], "member");
     cluster.finish().await;
 }

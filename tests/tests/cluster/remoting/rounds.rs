@@ -114,6 +114,9 @@ async fn a_quota_refuses_only_its_own_sends_of_a_round() {
     assert!((1..SENDS as u64).contains(&admitted), "{admitted}");
     let mut observer = Connection::open(cluster.nameservers[0].address).await;
     assert_eq!(stored(&mut observer, 0).await, admitted);
+
+    let refused = r#"raftmq_calls_total{rpc="send",code="42900"}"#;
+    assert!(cluster.leader().await.0.metric(refused).await.expect("refusals are counted") > 0.0);
     cluster.finish().await;
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use proto::acl;
 use proto::admin::change_request::Change;
 use proto::admin::{self, ChangeRequest, LimitedKind};
 
@@ -58,8 +59,14 @@ pub fn quota_target(wire: &admin::Quota) -> Result<QuotaTarget, Error> {
         LimitedKind::Topic => QuotaTarget::Topic(wire.name.parse()?),
         LimitedKind::Group => QuotaTarget::Group(wire.name.parse()?),
         LimitedKind::Client => QuotaTarget::Client(wire.name.parse()?),
+        LimitedKind::User => {
+            let why = "is not a valid name of a user";
+            acl::check_user_name(&wire.name)
+                .map_err(|_| Error::BadSetting { field: "name", why })?;
+            QuotaTarget::User(wire.name.clone())
+        }
         LimitedKind::Unspecified => {
-            let why = "must be a topic, a consumer group or a client";
+            let why = "must be a topic, a consumer group, a client or a user";
             return Err(Error::BadSetting { field: "kind", why });
         }
     })
@@ -71,6 +78,7 @@ pub(super) fn quota(of: QuotaTarget, quota: Quota, version: u64) -> admin::Quota
         QuotaTarget::Topic(topic) => (LimitedKind::Topic, topic.to_string()),
         QuotaTarget::Group(group) => (LimitedKind::Group, group.to_string()),
         QuotaTarget::Client(client) => (LimitedKind::Client, client.to_string()),
+        QuotaTarget::User(user) => (LimitedKind::User, user),
     };
     admin::Quota {
         kind: kind.into(),

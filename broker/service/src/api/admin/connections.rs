@@ -15,7 +15,7 @@ pub(super) fn list(broker: &Broker) -> ListConnectionsResponse {
     let classic = classic_members(broker);
     let clients = broker.clients.registry();
     let now = Instant::now();
-    connections.extend(clients.connected().map(|(id, client)| connection(id, client, now)));
+    connections.extend(clients.connected().map(|(id, client)| connection(broker, id, client, now)));
     connections.sort_by(|a, b| a.client_id.cmp(&b.client_id));
     let grpc = clients
         .connected()
@@ -55,7 +55,7 @@ pub(super) fn classic_subscriptions(consumer: &classic::Consumer) -> Subscriptio
     consumer.subscriptions.iter().filter_map(parse).collect()
 }
 
-fn connection(id: &ClientId, client: &Client, now: Instant) -> Connection {
+fn connection(broker: &Broker, id: &ClientId, client: &Client, now: Instant) -> Connection {
     let topics = client.topics.iter().map(|(topic, filter)| {
         (topic.to_string(), filter.as_ref().map(ToString::to_string).unwrap_or_default())
     });
@@ -69,6 +69,7 @@ fn connection(id: &ClientId, client: &Client, now: Instant) -> Connection {
         group: client.group.as_ref().map(ToString::to_string).unwrap_or_default(),
         topics: topics.collect(),
         last_seen_ms_ago: proto::clock::millis(idle),
+        user: broker.quotas.user_of(id.as_str()).unwrap_or_default().to_owned(),
     }
 }
 
@@ -83,6 +84,7 @@ fn classic_connections(broker: &Broker) -> Vec<Connection> {
             version: format!("remoting {}", client.version),
             address: client.address.clone(),
             group: group.to_owned(),
+            user: broker.quotas.user_of(&client.reply_address).unwrap_or_default().to_owned(),
             ..Connection::default()
         };
         let groups = client.producer_groups.iter().filter(|group| *group != INNER_PRODUCER);

@@ -25,7 +25,7 @@ pub(super) async fn list_attributes(
         LimitedKind::Unspecified => (view.topic_names(), view.group_names()),
         LimitedKind::Topic => (Vec::from_iter(request.name.parse().ok()), Vec::new()),
         LimitedKind::Group => (Vec::new(), Vec::from_iter(request.name.parse().ok())),
-        LimitedKind::Client => return Ok(Vec::new()),
+        LimitedKind::Client | LimitedKind::User => return Ok(Vec::new()),
     };
 
     let mut records = Vec::new();

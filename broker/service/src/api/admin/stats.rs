@@ -171,6 +171,7 @@ fn group_stats(
         lost.map(|(topic, count)| (topic.to_string(), count)).collect()
     });
     stats.rollouts = broker.rollouts.statuses(group);
+    stats.lanes = if in_detail { broker.lanes.statuses(group) } else { Vec::new() };
     stats.diagnosis = in_detail.then(|| broker.diagnose(group, only)).transpose()?;
     if in_detail {
         let mut unordered = view.read(|state| state.unordered_fifo_topics(group));

@@ -22,5 +22,12 @@ pub(super) async fn query(
     let mut response = Box::pin(broker.traces.query(&topic, wanted, deadline())).await?;
     let groups = broker.offsets.reading_groups(&topic);
     response.reading_groups = groups.iter().map(ToString::to_string).collect();
+
+    broker.view.read(|state| {
+        for event in &mut response.events {
+            let lane = event.group.parse().ok().and_then(|group| state.catalog.lanes.get(&group));
+            event.lane_of.extend(lane.map(|lane| lane.base.as_str()));
+        }
+    });
     Ok(response)
 }

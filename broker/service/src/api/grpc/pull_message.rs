@@ -1,6 +1,7 @@
 //! PullMessage: returns a stream at once and long-polls inside it. A pull takes no messages, so a
 //! disconnect needs no cleanup.
 
+use std::borrow::Cow;
 use std::{future::ready, sync::Arc, time::Instant};
 
 use futures::{Stream, StreamExt, stream};
@@ -54,7 +55,7 @@ fn parse(
     let asked =
         request.long_polling_timeout.as_ref().map(|d| clock::duration(d).unwrap_or_default());
     Ok(Pull {
-        client: caller.client_id.clone(),
+        client: caller.charged_client().map(Cow::into_owned),
         group,
         topic,
         queue,

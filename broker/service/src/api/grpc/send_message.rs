@@ -16,7 +16,7 @@ impl BrokerAdapter {
         let sent = self
             .broker
             .send
-            .send(caller.client_id.as_ref(), caller.language, request, caller.deadline)
+            .send(caller.charged_client().as_deref(), caller.language, request, caller.deadline)
             .await;
         match sent {
             Ok(sent) => Ok(stored(sent)),

@@ -65,6 +65,8 @@ impl Broker {
             |topic| self.view.read(|state| state.topic(topic).is_some()),
             |group| self.view.read(|state| state.group(group).is_some()),
         );
+        let is_user = |name: &str| self.view.read(|state| state.users().contains_key(name));
+        self.replica.metrics.users.retain(is_user);
     }
 }
 

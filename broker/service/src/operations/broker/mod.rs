@@ -3,6 +3,7 @@
 pub mod cleanup;
 mod diagnosis;
 mod hidden_queues;
+pub mod lanes;
 mod remove_topic;
 pub mod rollouts;
 mod runtime;
@@ -25,6 +26,7 @@ use crate::operations::clients::ClientOps;
 use crate::operations::dead_letters::DeadLetterOps;
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::handover::HandoverOps;
+use crate::operations::lanes::LaneOps;
 use crate::operations::lite::LiteOps;
 use crate::operations::messages::MessageOps;
 use crate::operations::offsets::OffsetOps;
@@ -47,12 +49,14 @@ use crate::replica::{ReceiveWaiters, Replica, Settings, View};
 pub struct Broker {
     pub replica: Arc<Replica>,
     pub view: View,
+    pub(crate) messages: Arc<MessageOps>,
     pub catalog: Arc<CatalogOps>,
     pub quotas: Arc<QuotaOps>,
     pub users: Arc<UserOps>,
     pub clients: Arc<ClientOps>,
     pub handover: Arc<HandoverOps>,
     pub(crate) rollouts: Arc<RolloutOps>,
+    pub(crate) lanes: Arc<LaneOps>,
     pub timers: Arc<TimerOps>,
     pub transactions: Arc<TransactionOps>,
     pub offsets: Arc<OffsetOps>,
@@ -84,8 +88,8 @@ impl Broker {
         let quotas = Arc::new(QuotaOps::new(replica.clone(), catalog.clone()));
         let users = Arc::new(UserOps { replica: replica.clone(), view: view.clone() });
         let clients = Arc::new(ClientOps::new(replica.clone(), messages.clone(), catalog.clone()));
-        let rollouts =
-            Arc::new(RolloutOps::new(replica.clone(), messages.clone(), clients.clone()));
+        let rollouts = Arc::new(RolloutOps::new(replica.clone(), clients.clone()));
+        let lanes = Arc::new(LaneOps::new(replica.clone(), clients.clone(), rollouts.clone()));
         let handover =
             Arc::new(HandoverOps::new(replica.clone(), clients.clone(), rollouts.clone()));
         let timers = Arc::new(TimerOps {
@@ -108,6 +112,7 @@ impl Broker {
             offsets: offsets.clone(),
             handover: handover.clone(),
             rollouts: rollouts.clone(),
+            lanes: lanes.clone(),
         };
         let pull = Arc::new(PullOps::new(replica.clone(), features.clone()));
         let delivery = Arc::new(DeliveryOps::new(replica.clone(), features));
@@ -157,12 +162,14 @@ impl Broker {
             tier: TierOps::new(replica.clone()).map(Arc::new),
             replica,
             view,
+            messages,
             catalog,
             quotas,
             users,
             clients,
             handover,
             rollouts,
+            lanes,
             timers,
             transactions,
             offsets,
@@ -204,6 +211,7 @@ impl Broker {
         self.delivery.clear();
         self.handover.clear();
         self.rollouts.clear();
+        self.lanes.clear();
         if let Some(tier) = &self.view.tier {
             tier.set_pressure(None);
         }

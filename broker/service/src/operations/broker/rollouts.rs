@@ -207,7 +207,7 @@ impl Pass {
             let mut unwanted = Vec::new();
             for offset in offsets {
                 let examine = || match broker.view.queue_entry(&topic, queue, offset)? {
-                    Some(entry) => broker.rollouts.examine(&topic, queue, &entry, &interests),
+                    Some(entry) => broker.messages.examine(&topic, queue, &entry, &interests),
                     None => Ok(WantedBy::Nobody),
                 };
                 match broker.view.fetching_blocking(examine)? {

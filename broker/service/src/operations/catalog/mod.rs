@@ -2,6 +2,7 @@
 
 mod find_topic;
 pub mod groups;
+mod lanes;
 mod options;
 mod put_queues;
 pub mod routes;

@@ -58,7 +58,7 @@ impl DeadLetterOps {
     }
 
     /// Moves a batch of due retries back to their topics. Returns whether more may be left.
-    pub(super) async fn move_from_retry_topic(
+    pub(crate) async fn move_from_retry_topic(
         self: &Arc<Self>,
         group: ConsumerGroup,
         deadline: Instant,

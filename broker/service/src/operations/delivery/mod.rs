@@ -14,6 +14,7 @@ use std::sync::Arc;
 use crate::operations::catalog::CatalogOps;
 use crate::operations::clients::ClientOps;
 use crate::operations::handover::HandoverOps;
+use crate::operations::lanes::LaneOps;
 use crate::operations::messages::MessageOps;
 use crate::operations::offsets::OffsetOps;
 use crate::operations::pull::ConsumerFeatures;
@@ -42,6 +43,7 @@ pub struct DeliveryOps {
     offsets: Arc<OffsetOps>,
     handover: Arc<HandoverOps>,
     rollouts: Arc<RolloutOps>,
+    lanes: Arc<LaneOps>,
     pub(super) reservations: Reservations,
     pub(super) sweeps: Sweeps,
     pub(super) paces: Paces,
@@ -56,8 +58,16 @@ pub struct DeliveryOps {
 
 impl DeliveryOps {
     pub(super) fn new(replica: Arc<Replica>, features: ConsumerFeatures) -> Self {
-        let ConsumerFeatures { messages, catalog, quotas, clients, offsets, handover, rollouts } =
-            features;
+        let ConsumerFeatures {
+            messages,
+            catalog,
+            quotas,
+            clients,
+            offsets,
+            handover,
+            rollouts,
+            lanes,
+        } = features;
         Self {
             reservations: Reservations::default(),
             sweeps: Sweeps::default(),
@@ -77,6 +87,7 @@ impl DeliveryOps {
             offsets,
             handover,
             rollouts,
+            lanes,
         }
     }
 

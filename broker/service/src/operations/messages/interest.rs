@@ -1,14 +1,17 @@
-//! Decides who wants a message: the member that reads it, or only another one of its consumer group.
+//! Decides whether a reader gets a message. Pulls and pops ask only here, so they need not know why
+//! not: its own filter, the rollout of its consumer group, or the lanes that divide the topic.
 
 use std::sync::Arc;
 
 use proto::encoded_message::borrowed::BorrowedMessage;
 use proto::filter::Expression;
 use proto::remoting::PropertyMap;
-use proto::{Filter, tag_hash};
+use proto::{Filter, QueueId, TagFilter, Topic, tag_hash};
 
-use super::MessageOps;
+use super::{MessageOps, StoredMessage};
 use crate::machine::rollouts::{FilterList, RolloutFilters};
+use crate::machine::{MessageRef, QueueEntry, Share};
+use crate::replica::Error;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WantedBy {
@@ -18,7 +21,7 @@ pub(crate) enum WantedBy {
     Nobody,
 }
 
-/// The filter of the member that reads, and those of its consumer group's rollout.
+/// The filter of the member that reads, those of its consumer group's rollout, and its share.
 #[derive(Debug, Clone)]
 pub(crate) struct Interests {
     /// The reader's filter. If that is unknown, these are all filters of the rollout, and the reader
@@ -27,6 +30,7 @@ pub(crate) struct Interests {
     is_own_known: bool,
     /// The filters for which messages are held.
     awaited: Vec<Matcher>,
+    share: Option<Share>,
 }
 
 #[derive(Debug, Clone)]
@@ -56,7 +60,18 @@ impl Interests {
             },
             is_own_known: own.is_some(),
             awaited: awaited.map(Matcher::new).collect(),
+            share: None,
         }
+    }
+
+    /// The interests of a reader without a filter.
+    pub(crate) fn of_share(share: Option<Share>) -> Self {
+        Self::new(Some(&Filter::Tags(TagFilter::ALL)), None).within(share)
+    }
+
+    /// No member wants a message outside the consumer group's share.
+    pub(crate) fn within(self, share: Option<Share>) -> Self {
+        Self { share, ..self }
     }
 
     /// Whether another member may want a message that the reader rejects.
@@ -66,7 +81,8 @@ impl Interests {
 
     /// Whether a filter needs more of a message than its tag.
     pub(crate) fn needs_message(&self) -> bool {
-        self.own.iter().chain(&self.awaited).any(|matcher| matches!(matcher, Matcher::Sql(_)))
+        let is_sql = |matcher: &Matcher| matches!(matcher, Matcher::Sql(_));
+        self.share.is_some() || self.own.iter().chain(&self.awaited).any(is_sql)
     }
 
     /// `None` unless the reader subscribes to a list of tags.
@@ -106,10 +122,61 @@ impl MessageOps {
     pub(crate) fn wanted_by(
         &self,
         interests: &Interests,
+        at: MessageRef,
         message: &BorrowedMessage<'_>,
     ) -> WantedBy {
+        if interests.share.as_ref().is_some_and(|share| !self.is_in_share(share, at, message)) {
+            return WantedBy::Nobody;
+        }
+
         let tag = message.tag();
         let properties = PropertyMap::new(message, self.filter_cluster());
         interests.decide(tag_hash(tag.unwrap_or_default()), |sql| sql.matches_map(&properties))
+    }
+
+    pub(crate) fn wants_stored(
+        &self,
+        interests: &Interests,
+        stored: StoredMessage<'_>,
+    ) -> Result<WantedBy, Error> {
+        self.as_filtered(stored, |message| self.wanted_by(interests, stored.at, message))
+    }
+
+    /// Who wants the message of an entry. It may block.
+    pub(crate) fn examine(
+        &self,
+        topic: &Topic,
+        queue: QueueId,
+        entry: &QueueEntry,
+        interests: &Interests,
+    ) -> Result<WantedBy, Error> {
+        if !interests.needs_message() {
+            return Ok(interests.by_tag(entry.tag_hash));
+        }
+
+        if self.view.is_lost(entry.position) {
+            return Ok(WantedBy::Nobody);
+        }
+        let Some(bytes) = self.view.read_message(topic, MessageRef::new(queue, entry))? else {
+            // It has expired.
+            return Ok(WantedBy::Nobody);
+        };
+        self.wants_stored(interests, StoredMessage::new(topic, queue, entry, &bytes))
+    }
+
+    /// A message that was resent to one consumer group is that group's, whatever the lanes take.
+    fn is_in_share(&self, share: &Share, at: MessageRef, message: &BorrowedMessage<'_>) -> bool {
+        let Share { group, topic, division, .. } = share;
+        let lane = share.is_lane.then_some(group);
+        let belongs =
+            division.belongs_to(lane, (at.queue, at.offset), message, self.filter_cluster());
+
+        // The queues themselves keep a resent message from the others. A closing lane reads no queue.
+        if belongs && share.is_readable() {
+            return true;
+        }
+        self.view
+            .read(|state| state.is_resent_to(group, topic, at.queue, at.offset))
+            .unwrap_or(belongs)
     }
 }

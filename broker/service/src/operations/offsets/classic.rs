@@ -29,6 +29,10 @@ impl OffsetOps {
             return Ok(Some(QueueOffset(0)));
         }
         let held = self.view.queue_range(topic, *id)?;
+        if self.view.read(|state| state.is_closed_lane(group, topic)) {
+            // Its first pull opens it, here or later.
+            return Ok(Some(held.end));
+        }
         if let Some(committed) = self.view.committed_offset(group, topic, *id) {
             return Ok(Some(committed));
         }

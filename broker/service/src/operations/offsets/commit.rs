@@ -65,7 +65,11 @@ impl OffsetOps {
         if self.catalog.is_future_queue(&Queue { topic: topic.clone(), id: queue }) {
             return Ok(QueueOffset(0));
         }
-        self.view.queue_range(topic, queue)?;
+        let held = self.view.queue_range(topic, queue)?;
+        if self.view.read(|state| state.is_closed_lane(group, topic)) {
+            // Its first pull opens it, here or later.
+            return Ok(held.end);
+        }
         let committed = self.view.committed_offset(group, topic, queue).ok_or(Error::NoOffset)?;
         Ok(if Bug::B08.is_injected() { stale_offset(topic, queue, committed) } else { committed })
     }

@@ -17,6 +17,7 @@ use super::rollout::Puller;
 use super::scan::InvalidPullOffset;
 use super::source::Source;
 use crate::operations::messages::Pull;
+use crate::replica::guards::Consumer;
 use crate::replica::{Error, RESPONSE_BYTES};
 
 /// How long a pull waits for the heartbeat that carries its subscription.
@@ -155,7 +156,14 @@ impl PullOps {
                     })));
                 };
 
+                let consumer = Consumer {
+                    group: &request.group,
+                    topic: Some(&queue.topic),
+                    client: request.client.as_ref(),
+                };
+                self.quotas.await_quotas(consumer, request.deadline).await;
                 let open = self.open_classic(request, queue.clone(), filter, Source::Leader)?;
+                self.enter_lane(&open.pull, request.filter.is_some()).await?;
                 let open = state.open.insert(open);
                 if self.may_have_skipped(&request.group, &queue, request.offset) {
                     // A push consumer commits by itself, and may be an orderly one without its lock.

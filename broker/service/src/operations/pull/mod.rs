@@ -50,6 +50,7 @@ use std::sync::Arc;
 use crate::operations::catalog::CatalogOps;
 use crate::operations::clients::ClientOps;
 use crate::operations::handover::HandoverOps;
+use crate::operations::lanes::LaneOps;
 use crate::operations::messages::MessageOps;
 use crate::operations::offsets::OffsetOps;
 use crate::operations::quotas::QuotaOps;
@@ -68,6 +69,7 @@ pub struct PullOps {
     offsets: Arc<OffsetOps>,
     handover: Arc<HandoverOps>,
     rollouts: Arc<RolloutOps>,
+    lanes: Arc<LaneOps>,
     served: Served,
 }
 
@@ -81,12 +83,21 @@ pub(super) struct ConsumerFeatures {
     pub(super) offsets: Arc<OffsetOps>,
     pub(super) handover: Arc<HandoverOps>,
     pub(super) rollouts: Arc<RolloutOps>,
+    pub(super) lanes: Arc<LaneOps>,
 }
 
 impl PullOps {
     pub(super) fn new(replica: Arc<Replica>, features: ConsumerFeatures) -> Self {
-        let ConsumerFeatures { messages, catalog, quotas, clients, offsets, handover, rollouts } =
-            features;
+        let ConsumerFeatures {
+            messages,
+            catalog,
+            quotas,
+            clients,
+            offsets,
+            handover,
+            rollouts,
+            lanes,
+        } = features;
         Self {
             served: Served::default(),
             view: replica.view.clone(),
@@ -98,6 +109,7 @@ impl PullOps {
             offsets,
             handover,
             rollouts,
+            lanes,
         }
     }
 }

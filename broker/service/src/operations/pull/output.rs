@@ -11,7 +11,7 @@ use proto::{Filter, QueueId, QueueOffset, classic};
 
 use super::PullOps;
 use crate::machine::{MessageRef, QueueEntry, Retry};
-use crate::operations::messages::{Body, Packed, Pull, StoredMessage, signed};
+use crate::operations::messages::{Body, Interests, Packed, Pull, StoredMessage, WantedBy, signed};
 use crate::replica::{Error, MessageReader, ResponseSize};
 
 /// A batch ends once it has this many bytes, so that it fills about one HTTP/2 frame.
@@ -71,6 +71,7 @@ impl PullOps {
         &self,
         pull: &Pull,
         entries: &[QueueEntry],
+        interests: Option<&Interests>,
         format: Format,
         size: &mut ResponseSize,
     ) -> Result<Output, Error> {
@@ -86,12 +87,20 @@ impl PullOps {
             };
             (state.tickets(topic, *queue), attempts)
         });
+        let is_wanted = |stored: StoredMessage<'_>| match interests {
+            Some(interests) => {
+                self.messages.wants_stored(interests, stored).map(|by| by == WantedBy::Reader)
+            }
+            None => Ok(true),
+        };
+
         let wanted = entries.iter().map(|entry| MessageRef::new(*queue, entry));
         let mut reader = MessageReader::new(&self.view, topic, wanted)?;
         for (entry, attempts) in entries.iter().zip(attempts.into_iter().chain(repeat(0))) {
             let is_full = writer.output.messages.len() == pull.batch;
             if !is_full
                 && let Some(stored) = reader.read_next(size)?
+                && is_wanted(StoredMessage::new(topic, *queue, entry, &stored))?
                 && (attempts > 0 || !writer.add_stored(entry, &stored, ticket(entry.offset), size))
                 && let Some(packed) = self.messages.pack_stored(
                     StoredMessage::new(topic, *queue, entry, &stored),

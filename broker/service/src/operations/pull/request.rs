@@ -11,11 +11,13 @@ use super::output::{Format, Output, Protocol};
 use super::rollout::Puller;
 use super::scan::{Found, InvalidPullOffset, ScanResult};
 use super::source::{Source, Ticket};
+use super::trace::is_of_tool;
 use crate::machine::{Command, Count, FollowReset, Rejection, State};
 use crate::monitoring::Tally;
-use crate::operations::messages::{Packed, Pull};
+use crate::operations::lanes::LaneRead;
+use crate::operations::messages::{Interests, Packed, Pull};
 use crate::operations::offsets::{Doubt, Fenced};
-use crate::operations::quotas::quota_targets;
+use crate::operations::quotas::Load;
 use crate::replica::{
     Bound, CLIENT_RESERVE, Error, PullWaiter, RESPONSE_BYTES, RESPONSE_RESERVE, ReadSpan,
     ResponseSize,
@@ -81,9 +83,11 @@ impl PullOps {
         if source == Source::Leader && !pull.topic.is_dead_letters() {
             self.catalog.topic(&pull.topic, pull.deadline).await?;
         }
+        self.quotas.await_quotas(pull.consumer(), pull.deadline).await;
         let mut open = self.open_pull(pull, RESPONSE_BYTES, source)?;
         if source == Source::Leader {
             self.note_read(&open.pull);
+            self.enter_lane(&open.pull, true).await?;
         }
         loop {
             // Boxed, so that a waiting pull is small.
@@ -92,6 +96,23 @@ impl PullOps {
                 Step::Wait(waiter) => waiter.wait(open.pull.wait_until).await,
             }
         }
+    }
+
+    pub(super) async fn enter_lane(&self, pull: &Pull, has_own_filter: bool) -> Result<(), Error> {
+        if is_of_tool(pull) {
+            return Ok(());
+        }
+
+        let Pull { group, topic, filter, wait_until, deadline, .. } = pull;
+        let read = LaneRead {
+            group,
+            topic,
+            filter,
+            has_own_filter,
+            wait_until: *wait_until,
+            deadline: *deadline,
+        };
+        self.lanes.enter(read).await
     }
 
     pub(super) fn open_pull(
@@ -265,7 +286,7 @@ impl PullOps {
             let count = Count { messages: all.messages, bytes: all.bytes, calls: 1 };
             self.served.note(pull, |report| report.delivered = report.delivered.plus(count));
         }
-        self.quotas.charge(quota_targets(&pull.group, pull.client.as_ref()), bodies);
+        self.quotas.charge_delivery(pull.consumer(), Load::of(bodies));
     }
 
     /// Reports a pending reset on each pull until the group pulls from the reset offset, and then
@@ -307,7 +328,7 @@ impl PullOps {
         format: Format,
         max_bytes: u64,
     ) -> Result<Pulled, Error> {
-        let ScanResult { entries, next, .. } = scan;
+        let ScanResult { entries, next, share, .. } = scan;
         let Some(first) = entries.first().map(|entry| entry.position) else {
             return Ok(Pulled::nothing(next));
         };
@@ -324,7 +345,10 @@ impl PullOps {
 
         let ops = Arc::clone(self);
         let pull = pull.clone();
-        let read = move |size: &mut ResponseSize| ops.write_output(&pull, &entries, format, size);
+        let interests = share.is_some().then(|| Interests::of_share(share));
+        let read = move |size: &mut ResponseSize| {
+            ops.write_output(&pull, &entries, interests.as_ref(), format, size)
+        };
         let (Output { parts, messages, cut }, lease) =
             self.replica.read_response(span, max_bytes, read).await?;
         Ok(Pulled {

@@ -138,7 +138,7 @@ impl PullOps {
         }
 
         let own = self.own_filter(pull, puller);
-        let interests = Interests::new(own.as_ref(), Some(recorded));
+        let interests = Interests::new(own.as_ref(), Some(recorded)).within(scan.share.clone());
         let may_set_aside = !is_ordered && !puller.may_be_gone;
         let ops = Arc::clone(self);
         let request = pull.clone();
@@ -181,7 +181,7 @@ impl PullOps {
         let mut sorted = Sorted::default();
         for entry in entries {
             let wanted_by =
-                match self.rollouts.examine(&pull.topic, pull.queue, &entry, interests)? {
+                match self.messages.examine(&pull.topic, pull.queue, &entry, interests)? {
                     // The consumer group has consumed the message already, or has set it aside.
                     WantedBy::OtherMember if Some(entry.offset) < committed => WantedBy::Nobody,
                     wanted_by => wanted_by,

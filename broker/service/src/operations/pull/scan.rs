@@ -3,7 +3,7 @@
 use proto::{Filter, Queue, QueueOffset, hop_rpc::Reader, lite::is_lite, v2::Permission};
 
 use super::{PullOps, source::Source};
-use crate::machine::{QueueEntry, Rejection, TopicState};
+use crate::machine::{QueueEntry, Rejection, Share, TopicState};
 use crate::operations::messages::Pull;
 use crate::operations::offsets::Fenced;
 use crate::replica::Error;
@@ -49,6 +49,8 @@ pub(crate) struct ScanResult {
     pub(crate) next: QueueOffset,
     /// Messages that are appended later would not change it.
     pub(crate) is_full: bool,
+    /// Set if only some of the entries are the consumer group's.
+    pub(crate) share: Option<Share>,
 }
 
 /// What this replica's state holds for a pull.
@@ -112,9 +114,21 @@ impl PullOps {
     }
 
     pub(super) fn scan_from(&self, pull: &Pull, max_bytes: u64) -> Result<Found, Error> {
-        let (hashes, most, max_bytes) = match &pull.filter {
-            Filter::Tags(tags) => (tags.hashes(), pull.batch, max_bytes),
-            Filter::Sql(_) => (None, STEP_ENTRIES, max_bytes.max(SQL_READ_BYTES)),
+        let (served, share) = self.view.read(|state| {
+            (
+                state.topic(&pull.topic).map(TopicState::served),
+                state.share(&pull.group, &pull.topic),
+            )
+        });
+        let wide_bytes = max_bytes.max(SQL_READ_BYTES);
+        let (hashes, most, max_bytes) = match (&pull.filter, share) {
+            (Filter::Tags(tags), None) => (tags.hashes(), pull.batch, max_bytes),
+            // A base usually keeps most messages.
+            (Filter::Tags(tags), Some(Share { is_lane: false, .. })) => {
+                (tags.hashes(), 2 * pull.batch, wide_bytes)
+            }
+            (Filter::Tags(tags), Some(_)) => (tags.hashes(), STEP_ENTRIES, wide_bytes),
+            (Filter::Sql(_), _) => (None, STEP_ENTRIES, wide_bytes),
         };
         let step = if hashes.is_none() { most } else { STEP_ENTRIES };
 
@@ -131,7 +145,6 @@ impl PullOps {
         if asked > range.end {
             return Ok(Found::Misplaced(InvalidPullOffset::BeyondEnd { asked, max: range.end }));
         }
-        let served = self.view.read(|state| state.topic(&pull.topic).map(TopicState::served));
         if !is_lite(pull.queue) && served.is_some_and(|served| pull.queue.0 >= served) {
             // Beyond the read count, a queue looks as if it had nothing new.
             entries.clear();
@@ -153,10 +166,15 @@ impl PullOps {
         if let Some(hashes) = &hashes {
             entries.retain(|entry| hashes.contains(&entry.tag_hash));
         }
-        self.view.read(|state| {
+        // The share is read again, so that no entry is newer than it.
+        let share = self.view.read(|state| {
             entries
                 .retain(|entry| state.is_for(&pull.group, &pull.topic, pull.queue, entry.offset));
+            state.share(&pull.group, &pull.topic)
         });
+        if share.as_ref().is_some_and(|share| !share.is_readable()) {
+            return Ok(Found::PullAgain);
+        }
 
         // The first message fits whatever its size.
         let mut bytes = 0;
@@ -171,6 +189,6 @@ impl PullOps {
         }
 
         let is_full = next < range.end || entries.len() == most;
-        Ok(Found::Entries(ScanResult { entries, next, is_full }))
+        Ok(Found::Entries(ScanResult { entries, next, is_full, share }))
     }
 }

@@ -70,11 +70,12 @@ impl PullOps {
         let filter_of = |group: String| {
             let expression = classic.subscription(&group, topic.as_str())?.filter;
             let filter = self.clients.filters.filter(expression.as_ref()).ok()?;
-            if filter == Filter::Tags(TagFilter::ALL) {
+            let key = SubscriptionKey { group: group.parse().ok()?, topic: topic.clone() };
+            let has_share = || self.view.read(|state| state.share(&key.group, topic).is_some());
+            if filter == Filter::Tags(TagFilter::ALL) && !has_share() {
                 return None;
             }
 
-            let key = SubscriptionKey { group: group.parse().ok()?, topic: topic.clone() };
             let is_agreed = classic.has_only_pull_consumers(&group, topic.as_str())
                 && classic.filters_of(&group, topic.as_str()).len() == 1
                 && !self.rollouts.may_have_filters(&key);

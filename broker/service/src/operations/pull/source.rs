@@ -7,7 +7,6 @@ use raft::ReadTicket;
 
 use super::PullOps;
 use crate::operations::messages::Pull;
-use crate::operations::quotas::quota_targets;
 use crate::replica::{Error, ReadConsistency, ReadIndexRound};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,13 +54,16 @@ impl PullOps {
                 !self.replica.is_leader()
                     && self.replica.replica_reads.is_serving()
                     && self.replica.group.has_caught_up()
-                    && self
-                        .view
-                        .quotas_of(quota_targets(&pull.group, pull.client.as_ref()))
-                        .is_empty()
+                    && self.quotas.of_consumer(&pull.group, pull.client.as_ref()).is_empty()
             }
         };
-        if may_serve { Ok(()) } else { Err(self.replica.not_leader()) }
+        // Only the leader opens a lane, and knows its members.
+        let is_lane = || self.view.read(|state| state.catalog.lanes.get(&pull.group).is_some());
+        if may_serve && (source == Source::Leader || !is_lane()) {
+            Ok(())
+        } else {
+            Err(self.replica.not_leader())
+        }
     }
 
     pub(super) fn pull_ticket(&self, source: Source) -> Option<Ticket> {

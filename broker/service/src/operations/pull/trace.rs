@@ -78,7 +78,7 @@ impl PullOps {
 }
 
 /// A tool that looks at a message does not consume it.
-fn is_of_tool(pull: &Pull) -> bool {
+pub(super) fn is_of_tool(pull: &Pull) -> bool {
     let client = pull.client.as_ref().map_or("", |client| client.as_str());
     pull.group.as_str() == TOOLS_GROUP || client.starts_with(TOOL_CLIENT_PREFIX)
 }

@@ -12,7 +12,7 @@ use tokio::time::timeout_at;
 use super::QueryOps;
 use super::consumed_at::{SEARCHES, SearchTarget, first_consumed_at};
 use crate::machine::{self, Backlog, Consumption, QueueEntry};
-use crate::operations::messages::id_hash;
+use crate::operations::messages::{Interests, WantedBy, id_hash};
 use crate::replica::{Error, ReadConsistency, ResponseSize, View};
 
 /// Maximum messages per response.
@@ -247,6 +247,12 @@ impl QueryOps {
         let message = self.view.fetching(deadline, read).await?;
         let message = message.ok_or(Error::Rejected(out_of_range))?;
         let mut tracks = self.tracks(topic, queue, offset, &message);
+        for track in &mut tracks {
+            let share = self.view.read(|state| state.share(&track.group, topic));
+            let interests = Interests::of_share(share);
+            let examine = || self.messages.examine(topic, queue, &entry, &interests);
+            track.unwanted |= self.view.fetching(deadline, examine).await? == WantedBy::Nobody;
+        }
         let done = |track: &&Track| track.consumption == Consumption::Consumed && !track.unwanted;
         let groups = tracks.iter().filter(done).map(|track| track.group.clone()).collect();
         let wanted =

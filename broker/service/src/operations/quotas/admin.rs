@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use super::QuotaOps;
+use crate::machine::base::level;
 use crate::machine::{PutQuota, Quota, QuotaTarget, Setting};
 use crate::replica::Error;
 
@@ -15,6 +16,11 @@ impl QuotaOps {
         version: u64,
         deadline: Instant,
     ) -> Result<(), Error> {
+        if matches!(of, QuotaTarget::User(_)) && self.view.level() < level::LANES_AND_USER_QUOTAS {
+            let why = "needs feature level 12; upgrade all replicas of the broker group first";
+            return Err(Error::BadSetting { field: "the quota of a user", why });
+        }
+
         let put = Setting::Quota(PutQuota { of: of.clone(), quota });
         self.catalog.set(version, put, deadline).await?;
         let Quota { messages_per_second, bytes_per_second } = quota;

@@ -1,8 +1,8 @@
 //! Token buckets that enforce per-second quotas. They exist only on the leader; a new leader starts
 //! with full ones.
 //!
-//! A request of any size is admitted while its buckets are not in debt. Any excess becomes a debt
-//! that the refill pays off, so a request larger than one second's quota is admitted too.
+//! A request of any size is admitted at once while its buckets are not in debt. Any excess becomes a
+//! debt that the refill pays off, and that later requests wait for.
 //!
 //! An import takes no tokens from a bucket. It has a debt of its own, which is paid with the tokens
 //! that overflow a full bucket. So every other request is admitted exactly as without the import.
@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use proto::TokenBucket;
-use proto::{ClientId, ConsumerGroup};
 
 use crate::machine::{Quota, QuotaTarget};
 
@@ -38,32 +37,53 @@ pub(crate) struct Load {
     pub(crate) bytes: u64,
 }
 
-/// The quota targets that are charged for a delivery.
-pub(crate) fn quota_targets(
-    group: &ConsumerGroup,
-    client: Option<&ClientId>,
-) -> impl IntoIterator<Item = QuotaTarget> {
-    let client = client.map(|client| QuotaTarget::Client(client.clone()));
-    std::iter::once(QuotaTarget::Group(group.clone())).chain(client)
+impl Load {
+    /// Messages with bodies of these lengths.
+    pub(crate) fn of(bodies: impl ExactSizeIterator<Item = usize>) -> Self {
+        Self { messages: bodies.len() as u64, bytes: bodies.map(|bytes| bytes as u64).sum() }
+    }
+}
+
+/// The bucket that is furthest in debt.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Debt {
+    pub(crate) target: QuotaTarget,
+    /// How long the refill takes to pay it.
+    pub(crate) time: Duration,
 }
 
 impl Buckets {
-    /// Charges `load` to all buckets. If one is in debt, charges none and returns its target.
-    pub(crate) fn take(
+    /// `None` if no bucket would be in debt after `load`.
+    pub(crate) fn debt(
         &self,
         quotas: &[(QuotaTarget, Quota)],
         load: Load,
         now: Instant,
-    ) -> Result<(), QuotaTarget> {
+    ) -> Option<Debt> {
+        if quotas.is_empty() {
+            return None;
+        }
+        self.with(quotas, now, |pairs, quotas| debt(pairs, quotas, load))
+    }
+
+    /// Charges `load` to all buckets, and returns the time of their earlier debt. If one has `max_debt`
+    /// already, charges none and returns its target.
+    pub(crate) fn take(
+        &self,
+        quotas: &[(QuotaTarget, Quota)],
+        load: Load,
+        max_debt: Duration,
+        now: Instant,
+    ) -> Result<Duration, QuotaTarget> {
         self.with(quotas, now, |pairs, quotas| {
-            for (of, _) in quotas {
-                let pair = &pairs[of];
-                if pair.messages.is_in_debt() || pair.bytes.is_in_debt() {
-                    return Err(of.clone());
-                }
-            }
+            let time = match debt(pairs, quotas, Load::default()) {
+                Some(debt) if debt.time >= max_debt => return Err(debt.target),
+                Some(debt) => debt.time,
+                None => Duration::ZERO,
+            };
+
             charge(pairs, quotas, load);
-            Ok(())
+            Ok(time)
         })
     }
 
@@ -94,7 +114,9 @@ impl Buckets {
 
     /// Charges for work already done, even to buckets in debt.
     pub(crate) fn charge(&self, quotas: &[(QuotaTarget, Quota)], load: Load, now: Instant) {
-        self.with(quotas, now, |pairs, quotas| charge(pairs, quotas, load));
+        if !quotas.is_empty() {
+            self.with(quotas, now, |pairs, quotas| charge(pairs, quotas, load));
+        }
     }
 
     fn with<T>(
@@ -117,6 +139,20 @@ impl Buckets {
         }
         act(&mut pairs, quotas)
     }
+}
+
+fn debt(
+    pairs: &HashMap<QuotaTarget, Pair>,
+    quotas: &[(QuotaTarget, Quota)],
+    load: Load,
+) -> Option<Debt> {
+    let debts = quotas.iter().filter_map(|(target, _)| {
+        let Pair { messages, bytes } = &pairs[target];
+        Some((messages.debt_after(load.messages).max(bytes.debt_after(load.bytes))?, target))
+    });
+
+    let (time, target) = debts.max_by_key(|(time, _)| *time)?;
+    Some(Debt { target: target.clone(), time })
 }
 
 fn charge(pairs: &mut HashMap<QuotaTarget, Pair>, quotas: &[(QuotaTarget, Quota)], load: Load) {
@@ -163,8 +199,10 @@ impl Bucket {
         self.imports.limit_debt(MAX_DEBT);
     }
 
-    fn is_in_debt(&self) -> bool {
-        self.tokens.rate() > 0 && self.tokens.is_empty()
+    /// `None` if it would still hold tokens after `amount`.
+    fn debt_after(&self, amount: u64) -> Option<Duration> {
+        let runs_out = self.tokens.is_empty() || !self.tokens.holds(amount);
+        (self.tokens.rate() > 0 && runs_out).then(|| self.tokens.time_until(amount))
     }
 }
 
@@ -186,7 +224,7 @@ mod tests {
 
     /// Number of the `tries` that are admitted.
     fn passed(buckets: &Buckets, of: &[(QuotaTarget, Quota)], tries: usize, now: Instant) -> usize {
-        (0..tries).filter(|_| buckets.take(of, ONE, now).is_ok()).count()
+        (0..tries).filter(|_| buckets.take(of, ONE, Duration::ZERO, now).is_ok()).count()
     }
 
     #[test]
@@ -201,15 +239,26 @@ mod tests {
     }
 
     #[test]
+    fn a_burst_waits_for_the_earlier_debt_up_to_the_limit() {
+        let buckets = Buckets::default();
+        let now = Instant::now();
+        let of = [topic(10, 0)];
+        let waits = (0..50).map_while(|_| buckets.take(&of, ONE, Duration::from_secs(2), now).ok());
+
+        let expected = (0..30_u64).map(|nth| Duration::from_millis(nth.saturating_sub(10) * 100));
+        assert_eq!(Vec::from_iter(waits), Vec::from_iter(expected));
+    }
+
+    #[test]
     fn what_is_too_large_passes_once_and_is_owed() {
         let buckets = Buckets::default();
         let now = Instant::now();
         let of = [topic(0, 1000)];
         let large = Load { messages: 1, bytes: 5000 };
-        assert_eq!(buckets.take(&of, large, now), Ok(()));
+        assert_eq!(buckets.take(&of, large, Duration::ZERO, now), Ok(Duration::ZERO));
         let after = |ms| now + Duration::from_millis(ms);
-        assert_eq!(buckets.take(&of, ONE, after(3900)), Err(of[0].0.clone()));
-        assert_eq!(buckets.take(&of, ONE, after(4100)), Ok(()));
+        assert_eq!(buckets.take(&of, ONE, Duration::ZERO, after(3900)), Err(of[0].0.clone()));
+        assert_eq!(buckets.take(&of, ONE, Duration::ZERO, after(4100)), Ok(Duration::ZERO));
     }
 
     #[test]
@@ -217,8 +266,8 @@ mod tests {
         let buckets = Buckets::default();
         let now = Instant::now();
         let both = [topic(10, 0), client(1)];
-        assert_eq!(buckets.take(&both, ONE, now), Ok(()));
-        assert_eq!(buckets.take(&both, ONE, now), Err(both[1].0.clone()));
+        assert_eq!(buckets.take(&both, ONE, Duration::ZERO, now), Ok(Duration::ZERO));
+        assert_eq!(buckets.take(&both, ONE, Duration::ZERO, now), Err(both[1].0.clone()));
         assert_eq!(passed(&buckets, &both[..1], 50, now), 9);
     }
 
@@ -228,8 +277,8 @@ mod tests {
         let now = Instant::now();
         let of = [client(2)];
         (0..4).for_each(|_| buckets.charge(&of, ONE, now));
-        assert!(buckets.take(&of, ONE, now + Duration::from_millis(900)).is_err());
-        assert!(buckets.take(&of, ONE, now + Duration::from_millis(1100)).is_ok());
+        assert!(buckets.take(&of, ONE, Duration::ZERO, now + Duration::from_millis(900)).is_err());
+        assert!(buckets.take(&of, ONE, Duration::ZERO, now + Duration::from_millis(1100)).is_ok());
     }
 
     #[test]

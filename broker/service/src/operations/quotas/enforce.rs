@@ -2,68 +2,112 @@
 
 use std::time::{Duration, Instant};
 
-use proto::{ClientId, Topic};
+use proto::{ClientId, ConsumerGroup, Topic};
 
-use super::{QuotaOps, buckets::Load, quota_targets};
+use super::QuotaOps;
+use super::buckets::Load;
+use crate::machine::{Quota, QuotaTarget};
+use crate::replica::Error;
 use crate::replica::guards::Consumer;
 use crate::replica::incidents::{Cause, Incident};
-use crate::{machine::QuotaTarget, replica::Error};
 
+/// A send is refused once its quota is this far in debt. Up to that it is only delayed.
+const MAX_BURST: Duration = Duration::from_secs(10);
+/// A pull or a receive call waits at most this long for its quota.
+const MAX_READ_DELAY: Duration = Duration::from_secs(2);
 /// How long one request of an import waits for its turn. It is half of an admin call's timeout.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const IMPORT_POLL: Duration = Duration::from_millis(10);
 
 impl QuotaOps {
+    pub(crate) fn of_consumer(
+        &self,
+        group: &ConsumerGroup,
+        client: Option<&ClientId>,
+    ) -> Vec<(QuotaTarget, Quota)> {
+        self.applicable(|| QuotaTarget::Group(group.clone()), client)
+    }
+
+    /// Waits while a bucket of the consumer is in debt, if that ends well before the deadline.
+    pub(crate) async fn await_quotas(&self, consumer: Consumer<'_>, deadline: Instant) {
+        let quotas = self.of_consumer(consumer.group, consumer.client);
+        if quotas.is_empty() {
+            return;
+        }
+
+        let began = Instant::now();
+        let until = began + MAX_READ_DELAY.min(deadline.saturating_duration_since(began) / 2);
+        while let Some(debt) = self.buckets.debt(&quotas, Load::default(), Instant::now()) {
+            // A bucket must hold a part of a token, so it is not enough that the debt is paid.
+            let paid_at = Instant::now() + debt.time + Duration::from_millis(1);
+            if paid_at > until {
+                return;
+            }
+            self.note_slowed(consumer, &debt.target);
+            tokio::time::sleep_until(paid_at.into()).await;
+        }
+    }
+
     /// Fails if a bucket of the consumer is in debt. Deliveries are charged only afterwards.
     pub(crate) fn check_quotas(&self, consumer: Consumer<'_>) -> Result<(), Error> {
-        let Consumer { group, topic, client } = consumer;
-        let quotas = self.view.quotas_of(quota_targets(group, client));
-        let Err(target) = self.buckets.take(&quotas, Load::default(), Instant::now()) else {
+        let quotas = self.of_consumer(consumer.group, consumer.client);
+        let Some(debt) = self.buckets.debt(&quotas, Load::default(), Instant::now()) else {
             return Ok(());
         };
 
+        self.note_slowed(consumer, &debt.target);
+        Err(Error::QuotaExceeded(debt.target))
+    }
+
+    fn note_slowed(&self, Consumer { group, topic, client }: Consumer<'_>, target: &QuotaTarget) {
         let incident = Incident::new(Cause::Quota, topic, client.map(ClientId::as_str));
-        self.replica.incidents.note(group, incident, &target);
-        Err(Error::QuotaExceeded(target))
+        self.replica.incidents.note(group, incident, target);
     }
 
-    /// Charges for delivered messages with bodies of these lengths.
-    pub(crate) fn charge(
+    /// Charges for delivered messages, and counts them for their user.
+    pub(crate) fn charge_delivery(&self, consumer: Consumer<'_>, load: Load) {
+        let Consumer { group, client, .. } = consumer;
+        self.buckets.charge(&self.of_consumer(group, client), load, Instant::now());
+
+        if let Some(user) = client.and_then(|client| self.user_of(client.as_str())) {
+            self.replica.metrics.users.delivered(user, load.bytes);
+        }
+    }
+
+    /// Whether the quotas would delay the last of so many sends.
+    pub(crate) fn would_delay(
         &self,
-        targets: impl IntoIterator<Item = QuotaTarget>,
-        bodies: impl ExactSizeIterator<Item = usize>,
-    ) {
-        let quotas = self.view.quotas_of(targets);
-        let messages = bodies.len() as u64;
-        let load = Load { messages, bytes: bodies.map(|bytes| bytes as u64).sum() };
-        self.buckets.charge(&quotas, load, Instant::now());
+        client: Option<&ClientId>,
+        topic: &Topic,
+        sends: usize,
+    ) -> bool {
+        let quotas = self.applicable(|| QuotaTarget::Topic(topic.clone()), client);
+        let earlier = Load { messages: (sends as u64).saturating_sub(1), bytes: 0 };
+        self.buckets.debt(&quotas, earlier, Instant::now()).is_some()
     }
 
-    /// Charges messages with bodies of these lengths to the quotas of the topic and the client.
+    /// Charges a send to the quotas of the topic, the client and its user. Returns how long it should
+    /// wait for the earlier ones to be paid. Without `may_burst`, a send that should wait is refused.
     pub(crate) fn charge_send(
         &self,
         client: Option<&ClientId>,
         topic: &Topic,
-        bodies: impl ExactSizeIterator<Item = usize>,
-    ) -> Result<(), Error> {
-        let topic = QuotaTarget::Topic(topic.clone());
-        let quotas = match client {
-            Some(client) => self.view.quotas_of([topic, QuotaTarget::Client(client.clone())]),
-            None => self.view.quotas_of([topic]),
-        };
+        load: Load,
+        may_burst: impl FnOnce() -> bool,
+    ) -> Result<Duration, Error> {
+        let quotas = self.applicable(|| QuotaTarget::Topic(topic.clone()), client);
         if quotas.is_empty() {
-            return Ok(());
+            return Ok(Duration::ZERO);
         }
-        let messages = bodies.len() as u64;
-        let load = Load { messages, bytes: bodies.map(|bytes| bytes as u64).sum() };
-        self.buckets.take(&quotas, load, Instant::now()).map_err(Error::QuotaExceeded)
+
+        let max_debt = if may_burst() { MAX_BURST } else { Duration::ZERO };
+        self.buckets.take(&quotas, load, max_debt, Instant::now()).map_err(Error::QuotaExceeded)
     }
 
     /// Charges imported messages with bodies of these lengths to what producers leave of the topic's
     /// quota. It waits, because a request that spans broker groups is repeated at all if one refuses.
     pub(crate) async fn charge_import(&self, topic: &Topic, bodies: &[usize]) -> Result<(), Error> {
-        let messages = bodies.len() as u64;
-        let load = Load { messages, bytes: bodies.iter().map(|bytes| *bytes as u64).sum() };
+        let load = Load::of(bodies.iter().copied());
         let until = Instant::now() + IMPORT_TIMEOUT;
 
         loop {

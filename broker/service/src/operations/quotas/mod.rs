@@ -1,11 +1,12 @@
-//! Rate limits of topics, consumer groups and clients. The state stores them; the leader enforces
-//! them.
+//! Rate limits of topics, consumer groups, clients and users. The state stores them; the leader
+//! enforces them.
 
 mod admin;
 mod buckets;
 mod enforce;
+mod targets;
 
-pub(crate) use buckets::quota_targets;
+pub(crate) use buckets::Load;
 
 use std::sync::Arc;
 

@@ -153,6 +153,13 @@ impl Task {
 
         let mut groups = self.ops.view.group_names();
         groups.retain(|group| GroupPattern(pattern).matches(group));
+        // A deleted lane is removed by its own task.
+        groups.retain(|group| {
+            !self
+                .ops
+                .view
+                .read(|state| state.catalog.lanes.get(group).is_some_and(|lane| lane.is_deleted))
+        });
         Some((groups, idle_time))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::MutexGuard;
-use proto::v2::{FilterExpression, FilterType};
+use proto::v2::FilterExpression;
 use proto::{Filter, TagFilter};
 use tokio::time::timeout_at;
 
@@ -94,7 +94,7 @@ impl RolloutOps {
 
     /// The awaited filters, for [`Self::adopt`] on another broker group.
     pub(crate) fn awaited_expressions(&self, key: &SubscriptionKey) -> Vec<FilterExpression> {
-        self.recorded(key).unwrap_or_default().awaited().map(expression).collect()
+        self.recorded(key).unwrap_or_default().awaited().map(Filter::to_expression).collect()
     }
 
     /// Joins the rollout of another broker group, which knows the members and their order better.
@@ -273,7 +273,7 @@ fn status_in(recorded: &RolloutFilters, filter: &Filter) -> Option<FilterStatus>
 
 fn command(key: &SubscriptionKey, recorded: &RolloutFilters) -> Command {
     let SubscriptionKey { group, topic } = key.clone();
-    let filters = recorded.filters.iter().map(|known| (expression(&known.filter), known.status));
+    let filters = recorded.filters.iter().map(|known| (known.filter.to_expression(), known.status));
     let list = FilterList { filters: filters.collect(), has_locked: recorded.has_locked };
 
     Command::PutRollout(PutRollout { group, topic, list })
@@ -281,14 +281,6 @@ fn command(key: &SubscriptionKey, recorded: &RolloutFilters) -> Command {
 
 /// A filter near the limits may exceed them when it is printed. It is then recorded as `*`.
 fn recordable(filter: Filter) -> Filter {
-    let parsed = Filter::from_expression(Some(&expression(&filter)));
+    let parsed = Filter::from_expression(Some(&filter.to_expression()));
     if parsed.as_ref() == Ok(&filter) { filter } else { Filter::Tags(TagFilter::ALL) }
-}
-
-fn expression(filter: &Filter) -> FilterExpression {
-    let kind = match filter {
-        Filter::Tags(_) => FilterType::Tag,
-        Filter::Sql(_) => FilterType::Sql,
-    };
-    FilterExpression { r#type: kind.into(), expression: filter.to_string() }
 }

@@ -25,7 +25,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::operations::clients::ClientOps;
-use crate::operations::messages::MessageOps;
 use crate::replica::{Replica, SubscriptionKey, View};
 use members::MemberFilters;
 use parking_lot::Mutex;
@@ -36,7 +35,6 @@ use waits::Waits;
 pub(crate) struct RolloutOps {
     replica: Arc<Replica>,
     view: View,
-    messages: Arc<MessageOps>,
     clients: Arc<ClientOps>,
     members: MemberFilters,
     rosters: Mutex<HashMap<SubscriptionKey, Roster>>,
@@ -46,11 +44,7 @@ pub(crate) struct RolloutOps {
 }
 
 impl RolloutOps {
-    pub(super) fn new(
-        replica: Arc<Replica>,
-        messages: Arc<MessageOps>,
-        clients: Arc<ClientOps>,
-    ) -> Self {
+    pub(super) fn new(replica: Arc<Replica>, clients: Arc<ClientOps>) -> Self {
         Self {
             members: MemberFilters::default(),
             rosters: Mutex::default(),
@@ -58,7 +52,6 @@ impl RolloutOps {
             recording: tokio::sync::Mutex::default(),
             view: replica.view.clone(),
             replica,
-            messages,
             clients,
         }
     }

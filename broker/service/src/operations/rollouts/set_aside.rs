@@ -1,14 +1,13 @@
-//! Examines the messages of a rollout, and proposes which of them are set aside.
+//! Proposes which messages of a rollout are set aside.
 
 use std::time::Instant;
 
-use proto::{QueueId, QueueOffset, Topic};
+use proto::{QueueId, QueueOffset};
 
 use super::RolloutOps;
+use crate::machine::Command;
 use crate::machine::base::trace::{Event, Kind, Subject};
 use crate::machine::rollouts::{SetAsideAction, UpdateSetAside};
-use crate::machine::{Command, MessageRef, QueueEntry};
-use crate::operations::messages::{Interests, StoredMessage, WantedBy};
 use crate::replica::{Error, SubscriptionKey};
 
 impl RolloutOps {
@@ -47,28 +46,5 @@ impl RolloutOps {
 
         let event = Event::new(kind, self.view.now(), &key.topic, subject);
         self.view.traces().add(Event { group: Some(key.group.clone()), ..event });
-    }
-
-    /// Who wants the message of an entry. It may block.
-    pub(crate) fn examine(
-        &self,
-        topic: &Topic,
-        queue: QueueId,
-        entry: &QueueEntry,
-        interests: &Interests,
-    ) -> Result<WantedBy, Error> {
-        if !interests.needs_message() {
-            return Ok(interests.by_tag(entry.tag_hash));
-        }
-
-        if self.view.is_lost(entry.position) {
-            return Ok(WantedBy::Nobody);
-        }
-        let Some(bytes) = self.view.read_message(topic, MessageRef::new(queue, entry))? else {
-            // It has expired.
-            return Ok(WantedBy::Nobody);
-        };
-        let stored = StoredMessage::new(topic, queue, entry, &bytes);
-        self.messages.as_filtered(stored, |message| self.messages.wanted_by(interests, message))
     }
 }

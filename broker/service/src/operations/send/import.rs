@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::slice;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -54,6 +54,9 @@ impl Import {
         self.0.into_iter().filter_map(id).collect()
     }
 }
+
+/// An import waits for its quota before it submits.
+const WAITING: Waiting = Waiting::Allowed { quota_delay: Duration::ZERO };
 
 impl SendOps {
     /// Decodes the messages, and validates those that go to this broker group.
@@ -156,7 +159,7 @@ impl SendOps {
 
         let batches = by_queue.values().map(|batch| self.import_submission(&target, batch, nonce));
         let batches = batches.collect::<Result<Vec<_>, _>>()?.into_iter().map(Ok).collect();
-        let results = self.store(batches, Waiting::Allowed, deadline).await;
+        let results = self.store(batches, WAITING, deadline).await;
 
         let mut imports = Imports::default();
         let mut refused = Vec::new();
@@ -170,7 +173,7 @@ impl SendOps {
         // A conflict refuses its whole command, so those messages now get one each.
         let alone = |imported| self.import_submission(&target, slice::from_ref(imported), nonce);
         let singles = refused.iter().copied().map(alone).collect();
-        let results = self.store(singles, Waiting::Allowed, deadline).await;
+        let results = self.store(singles, WAITING, deadline).await;
         for (imported, result) in refused.iter().zip(results) {
             match result {
                 Err(Error::KeyConflict { .. }) => imports.conflicts.push(imported.position),

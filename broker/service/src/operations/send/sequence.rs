@@ -1,22 +1,29 @@
 //! The steps that every send takes after its protocol has decoded it.
 
 use std::pin::Pin;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::future::maybe_done;
 use futures::poll;
 use gateway_core::capacity::Lease;
+use prometheus_client::metrics::counter::Counter;
 
 use super::SendOps;
 use super::command::{Draft, add_to_drafts};
 use super::submission::{Receipt, Receipts, Source, Submission};
 use crate::replica::{Bound, Error};
 
-/// Whether the sequence may ask other broker groups for keys before it proposes.
+/// Sends that wait for their quotas keep their share of `limits.send_bytes`. They are refused instead
+/// once one part in this many is taken, so that they leave room for other tenants.
+const DELAYED_SHARE: usize = 4;
+
+/// Whether the sequence may wait before it proposes: for keys of other broker groups, or for a quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Waiting {
-    Allowed,
-    /// The first poll fixes the order in the log. A send that would have to wait is refused.
+    Allowed {
+        quota_delay: Duration,
+    },
+    /// The first poll fixes the order in the log. A send that would have to wait for a key is refused.
     Never,
 }
 
@@ -26,7 +33,11 @@ impl SendOps {
         submission: Submission<'_>,
         deadline: Instant,
     ) -> Receipts {
-        let mut results = self.store(vec![Ok(submission)], Waiting::Allowed, deadline).await;
+        // The last third of the time is for the commit.
+        let quota_delay = deadline.saturating_duration_since(Instant::now()) * 2 / 3;
+        let waiting = Waiting::Allowed { quota_delay };
+
+        let mut results = self.store(vec![Ok(submission)], waiting, deadline).await;
         results.pop().expect("one result for each submission")
     }
 
@@ -47,7 +58,7 @@ impl SendOps {
         // 2. Keys.
         check_each(&mut submissions, |submission| self.add_keys(submission));
         let asks =
-            waiting == Waiting::Allowed && submissions.iter().flatten().any(Submission::must_ask);
+            waiting != Waiting::Never && submissions.iter().flatten().any(Submission::must_ask);
         let _claims = if asks {
             Box::pin(self.ask_other_groups(&mut submissions, deadline)).await
         } else {
@@ -57,17 +68,17 @@ impl SendOps {
         check_each(&mut submissions, |submission| self.check_other_groups(submission));
 
         // 3. Quota. It follows the keys, so that a send which is redirected is charged once.
-        check_each(&mut submissions, |Submission { target, source, client, messages, .. }| {
-            // An import has waited for its share already.
-            if *source == Source::Import {
-                return Ok(());
-            }
-            let bodies = messages.iter().map(|incoming| incoming.body_bytes);
-            self.quotas.charge_send(client.as_ref(), &target.topic, bodies)
-        });
+        let delay = self.charge_quotas(&mut submissions);
+        if let Waiting::Allowed { quota_delay } = waiting
+            && !delay.min(quota_delay).is_zero()
+        {
+            // The rest of the debt stays, and delays later sends.
+            tokio::time::sleep(delay.min(quota_delay)).await;
+        }
 
-        // 4. Commands. They take the messages, so the traces read them first.
+        // 4. Commands. They take the messages, so the traces and the metrics read them first.
         let traced = self.begin_traces(&submissions);
+        let by_users = self.bytes_by_users(&submissions);
         let mut drafts = Vec::with_capacity(1);
         let mut message_counts = Vec::with_capacity(submissions.len());
         for submission in submissions {
@@ -83,9 +94,47 @@ impl SendOps {
         let results: Vec<_> =
             message_counts.into_iter().map(|count| take_receipts(&mut stored, count?)).collect();
 
-        // 6. Traces.
+        // 6. Traces and metrics.
         self.end_traces(traced, &results);
+        for (index, counter, bytes) in by_users {
+            counter.inc_by(if results[index].is_ok() { bytes } else { 0 });
+        }
         results
+    }
+
+    /// Charges the quotas, and returns the longest time that one of the sends should wait.
+    fn charge_quotas(&self, submissions: &mut [Result<Submission<'_>, Error>]) -> Duration {
+        let may_burst = || self.send_budget.used() <= self.send_budget.bound() / DELAYED_SHARE;
+
+        let mut delay = Duration::ZERO;
+        check_each(submissions, |submission| {
+            // An import has waited for its share already.
+            if submission.source != Source::Import {
+                let client = submission.client.as_ref();
+                let topic = &submission.target.topic;
+                delay = delay.max(self.quotas.charge_send(
+                    client,
+                    topic,
+                    submission.load(),
+                    may_burst,
+                )?);
+            }
+            Ok(())
+        });
+        delay
+    }
+
+    /// The index, the counter and the bytes of each submission that has a user.
+    fn bytes_by_users(
+        &self,
+        submissions: &[Result<Submission<'_>, Error>],
+    ) -> Vec<(usize, Counter, u64)> {
+        let of_user = |(index, submission): (usize, &Result<Submission<'_>, Error>)| {
+            let submission = submission.as_ref().ok()?;
+            let user = self.quotas.user_of(submission.client.as_ref()?.as_str())?;
+            Some((index, self.replica.metrics.users.sent(user), submission.load().bytes))
+        };
+        submissions.iter().enumerate().filter_map(of_user).collect()
     }
 
     /// Admits a send if the log and `limits.send_bytes` have room.

@@ -13,6 +13,7 @@ use super::target::Target;
 use crate::machine::{Location, NewMessage, SendKey};
 use crate::operations::handover::EarlierKey;
 use crate::operations::messages::key_index;
+use crate::operations::quotas::Load;
 use crate::replica::Error;
 
 /// The validated messages of one request. They are admitted or refused together, and consecutive
@@ -20,9 +21,15 @@ use crate::replica::Error;
 pub(super) struct Submission<'a> {
     pub(super) target: &'a Target,
     pub(super) source: Source,
-    /// This client's quota is charged, beside the topic's.
+    /// The quotas of this client and its user are charged, beside the topic's.
     pub(super) client: Option<ClientId>,
     pub(super) messages: Vec<Incoming>,
+}
+
+impl Submission<'_> {
+    pub(super) fn load(&self) -> Load {
+        Load::of(self.messages.iter().map(|incoming| incoming.body_bytes))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

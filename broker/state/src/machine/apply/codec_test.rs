@@ -117,6 +117,7 @@ fn quota_target() -> impl Strategy<Value = QuotaTarget> {
         topic().prop_map(QuotaTarget::Topic),
         group().prop_map(QuotaTarget::Group),
         client().prop_map(QuotaTarget::Client),
+        "[a-z]{1,8}".prop_map(QuotaTarget::User),
     ]
 }
 

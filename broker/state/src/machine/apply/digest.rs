@@ -26,7 +26,7 @@ impl State {
         fold = self.dead_letters.copies.fold(fold);
         fold = self.transactions.fold(fold);
         fold = self.locks.fold(fold);
-        fold = self.rollouts.fold(fold);
+        fold = self.catalog.lanes.fold(self.rollouts.fold(fold));
         for record in self.attribute_records() {
             fold = fold.bytes(&record.encode());
         }

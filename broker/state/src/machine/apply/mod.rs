@@ -21,6 +21,9 @@ pub(crate) mod generator_test;
 mod golden_test;
 #[cfg(test)]
 mod keys_test;
+mod lanes;
+#[cfg(test)]
+mod lanes_test;
 #[cfg(test)]
 mod limits_test;
 mod lite;

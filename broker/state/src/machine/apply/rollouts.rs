@@ -94,6 +94,7 @@ impl State {
             for (queue, _) in c.queues.iter().filter(|(_, to)| *to == ResetTo::End) {
                 rollout.remove_below(*queue, QueueOffset(u64::MAX));
             }
+            self.replay_lanes(&c.group, topic, &outcome);
         }
         outcome
     }

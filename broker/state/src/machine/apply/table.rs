@@ -26,6 +26,7 @@ use crate::machine::dead_letters::{
 use crate::machine::history::{
     AdmitReader, EndHistory, PutFormerReaders, RebuildTopic, ResumeHistory,
 };
+use crate::machine::lanes::{ChangeLanes, HastenRetries, RemoveLane};
 use crate::machine::lite::LiteCommand;
 use crate::machine::locks::QueueLocks;
 use crate::machine::offsets::{CommitOffset, FollowReset, ResetOffsets};
@@ -208,7 +209,7 @@ commands! {
         PutTopicSpec(Box<PutTopicSpec>): tag 183, level 9 =>
             s.put_topic_spec(*c).unwrap_or_else(Outcome::Rejected);
         PutGroupSpec(Box<PutGroupSpec>): tag 184, level 9 =>
-            s.catalog.put_group_spec(&mut s.core, *c, None).unwrap_or_else(Outcome::Rejected);
+            s.put_group_spec(*c, None).unwrap_or_else(Outcome::Rejected);
         ResendMessage(ResendMessage): tag 185, level 9 =>
             s.dead_letter_applier().resend_message(at, &c)?;
         PlacedSend(Box<PlacedSend>): tag 186, level 9 => s.placed_send(at, &c)?;
@@ -227,10 +228,8 @@ commands! {
         PutFilters(PutFilters): tag 201, level 10 => s.put_rollout(c.into());
         UpdateSetAside(UpdateSetAside): tag 202, level 10 => s.update_set_aside(at, c)?;
         ResumeHistory(ResumeHistory): tag 203, level 10 => s.resume_history(c);
-        PutWildcardGroup(PutWildcardGroup): tag 210, level 10 => s
-            .catalog
-            .put_group_spec(&mut s.core, *c.spec, Some(c.wildcard))
-            .unwrap_or_else(Outcome::Rejected);
+        PutWildcardGroup(PutWildcardGroup): tag 210, level 10 =>
+            s.put_group_spec(*c.spec, Some(c.wildcard)).unwrap_or_else(Outcome::Rejected);
         RecordDeletion(RecordDeletion): tag 211, level 10 => s.record_deletion(c)?;
         PutRollout(PutRollout): tag 220, level 11 => s.put_rollout(c);
         PopInRollout(Box<PopInRollout>): tag 221, level 11 => s.pop_in_rollout(at, &c)?;
@@ -243,6 +242,9 @@ commands! {
         RecordActivity(RecordActivity): tag 228, level 12 => s.record_activity(&c);
         ReturnDeadLetters(ReturnDeadLetters): tag 229, level 12 =>
             s.dead_letter_applier().return_dead_letters(at, &c)?;
+        ChangeLanes(Box<ChangeLanes>): tag 230, level 12 => s.change_lanes(at, *c)?;
+        HastenRetries(HastenRetries): tag 231, level 12 => s.hasten_retries(at, &c)?;
+        RemoveLane(RemoveLane): tag 232, level 12 => s.remove_lane(c);
     }
 }
 

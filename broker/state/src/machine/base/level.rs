@@ -98,6 +98,9 @@ pub(crate) const ORDERED_TOPICS: u32 = 12;
 /// From this level on, every replica serves the route of a topic that is yet to be created on use.
 pub const FUTURE_TOPICS: u32 = 12;
 
+/// From this level on, a consumer group can be a lane, and a quota can name a user.
+pub const LANES_AND_USER_QUOTAS: u32 = 12;
+
 /// From this level on, the log can have gaps.
 pub const LOG_GAPS: u32 = 12;
 

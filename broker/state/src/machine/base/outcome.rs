@@ -293,6 +293,10 @@ pub enum Rejection {
     GroupNotFound,
     #[error("the consumer group may not consume")]
     GroupDisabled,
+    #[error("the lane is closed, so it has no offsets in this topic")]
+    LaneClosed,
+    #[error("the lane's unfinished messages must go to its base; stop its members, or delete it")]
+    LaneNotClosed,
     #[error("more than {max} delayed messages in this broker group")]
     TooManyTimers { max: u64 },
     #[error("the receipt handle is not valid any more")]

@@ -7,6 +7,7 @@ mod changes;
 pub(crate) mod commands;
 pub(crate) mod groups;
 pub(crate) mod keys;
+mod lanes;
 mod lite_queues;
 pub(crate) mod lite_registry;
 mod live_settings;
@@ -45,6 +46,7 @@ pub(crate) use topics::{TopicState, Topics};
 
 use crate::machine::base::Frontier;
 use crate::machine::base::keys::next_ids;
+use crate::machine::lanes::Lanes;
 use crate::store::{self, Kv, TopicId};
 use agreed_limits::AgreedLimits;
 use changes::ChangedTopics;
@@ -73,6 +75,7 @@ pub struct Catalog {
     pub placements: Placements,
     pub tombstones: Tombstones,
     pub missed_deletions: MissedDeletions,
+    pub lanes: Lanes,
     pub lite: Registry,
     pub quotas: Quotas,
     pub settings: SettingVersions,
@@ -83,7 +86,7 @@ pub struct Catalog {
 impl Catalog {
     pub(crate) fn load(kv: &dyn Kv, frontier: &Frontier) -> Result<Self, store::Error> {
         let next = next_ids::load(kv)?;
-        Ok(Self {
+        let mut catalog = Self {
             topics: Topics::load(kv, next.topic)?,
             topics_version: frontier.topics_version,
             changed_topics: ChangedTopics::default(),
@@ -95,11 +98,14 @@ impl Catalog {
             placements: Placements::load(kv)?,
             tombstones: Tombstones::load(kv)?,
             missed_deletions: MissedDeletions::load(kv)?,
+            lanes: Lanes::load(kv)?,
             lite: Registry::load(kv)?,
             quotas: Quotas::load(kv)?,
             settings: SettingVersions::load(kv)?,
             live_settings: LiveSettings::load(kv)?,
             agreed_limits: AgreedLimits::load(kv)?,
-        })
+        };
+        catalog.index_all_lanes();
+        Ok(catalog)
     }
 }

@@ -31,9 +31,10 @@ impl Catalog {
         }
     }
 
-    /// Lists a group again that was deleted without its offsets.
+    /// Lists a group again that was deleted without its offsets. A lane does not return by its use.
     pub(super) fn undelete_group(&mut self, core: &mut Core, id: ConsumerGroupId) {
-        if self.group_options.get(id.0).is_some_and(|options| options.deleted) {
+        let options = self.group_options.get(id.0);
+        if options.is_some_and(|options| options.deleted && options.lane.is_none()) {
             self.group_options.remove(&mut core.batch, id.0);
         }
     }

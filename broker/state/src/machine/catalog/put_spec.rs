@@ -102,6 +102,9 @@ impl Catalog {
         }
         let PutGroupSpec { group, config, enabled, options, attributes, .. } = c;
         let id = self.ensure_group(core, &group).expect(CHECKED);
+        if self.lanes.get(&group).is_some_and(|lane| lane.is_deleted) {
+            self.group_options.remove(&mut core.batch, id.0);
+        }
         if let Some(Versioned { version, value }) = config {
             let put = PutGroup { group: group.clone(), config: value };
             self.put_checked(core, version, Setting::Group(put));

@@ -56,7 +56,7 @@ impl Catalog {
         let deleted = match of {
             QuotaTarget::Topic(topic) => self.tombstones.version(Kind::Topic, topic.as_str()),
             QuotaTarget::Group(group) => self.tombstones.version(Kind::Group, group.as_str()),
-            QuotaTarget::Client(_) => 0,
+            QuotaTarget::Client(_) | QuotaTarget::User(_) => 0,
         };
         is_newer && version > deleted.max(self.lifted_version(of))
     }
@@ -67,6 +67,7 @@ impl Catalog {
             Kind::TopicQuota => QuotaTarget::Topic(name.parse().ok()?),
             Kind::GroupQuota => QuotaTarget::Group(name.parse().ok()?),
             Kind::ClientQuota => QuotaTarget::Client(name.parse().ok()?),
+            Kind::UserQuota => QuotaTarget::User(name.to_owned()),
             Kind::Topic | Kind::Group => return None,
         };
         (!self.quotas.0.contains_key(&of)).then_some(of)
@@ -78,6 +79,7 @@ fn tombstone_of(of: &QuotaTarget) -> (Kind, &str) {
         QuotaTarget::Topic(topic) => (Kind::TopicQuota, topic.as_str()),
         QuotaTarget::Group(group) => (Kind::GroupQuota, group.as_str()),
         QuotaTarget::Client(client) => (Kind::ClientQuota, client.as_str()),
+        QuotaTarget::User(user) => (Kind::UserQuota, user),
     }
 }
 

@@ -42,7 +42,9 @@ impl Tombstones {
             tombstone.set_kind(match kind {
                 Kind::Topic => LimitedKind::Topic,
                 Kind::Group => LimitedKind::Group,
-                Kind::TopicQuota | Kind::GroupQuota | Kind::ClientQuota => continue,
+                Kind::TopicQuota | Kind::GroupQuota | Kind::ClientQuota | Kind::UserQuota => {
+                    continue;
+                }
             });
             tombstone.name.clone_from(name);
             tombstone.version = *version;

@@ -9,7 +9,7 @@ use super::keys::exclusive::Recipient;
 use crate::machine::base::{ApplyContext, Outcome, Rejection};
 use crate::machine::queues::EntryKey;
 use crate::machine::subscriptions::keys::progress;
-use crate::store::{self, ConsumerGroupId};
+use crate::store::{self, ConsumerGroupId, TopicId};
 
 const QUEUE: QueueId = SendBack::QUEUE;
 
@@ -59,9 +59,10 @@ impl DeadLetterApplier<'_> {
 
         let found = self.message_in_log(from)?;
         let attempts = retry.attempts;
-        let target = self.catalog.topics.find(&retry.topic).filter(|(id, topic)| {
-            *id != from.0 && topic.readable() > 0 && self.subscriptions.get(group, *id).is_some()
-        });
+        let target =
+            self.catalog.topics.find(&retry.topic).filter(|(id, topic)| {
+                *id != from.0 && topic.readable() > 0 && self.reads(group, *id)
+            });
         let Some((topic, queue)) = target.map(|(id, topic)| (id, topic.target_queue(retry.queue)))
         else {
             let origin = Origin { topic: from.0, queue: from.1, offset: from.2, attempts };
@@ -74,12 +75,22 @@ impl DeadLetterApplier<'_> {
             };
         };
         let offset = self.enqueue_existing(at.stamp, topic, queue, found);
-        self.dead_letters.make_exclusive(
-            self.core,
-            (topic, queue, offset),
-            Recipient { group, attempts },
-        );
+
+        // The attempts of a lane do not count against its base.
+        let recipient = self.catalog.recipient(group, topic);
+        let attempts = if recipient == group { attempts } else { 0 };
+        let recipient = Recipient { group: recipient, attempts };
+        self.dead_letters.make_exclusive(self.core, (topic, queue, offset), recipient);
         Ok(true)
+    }
+
+    /// Whether the recipient of a consumer group's retries reads a topic, or has lanes that did.
+    fn reads(&self, group: ConsumerGroupId, topic: TopicId) -> bool {
+        let recipient = self.catalog.recipient(group, topic);
+        let name = self.catalog.groups.name(recipient);
+
+        self.subscriptions.get(recipient, topic).is_some()
+            || self.catalog.lanes.division(name, topic).is_some()
     }
 }
 

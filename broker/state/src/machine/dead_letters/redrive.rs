@@ -86,7 +86,7 @@ impl DeadLetterApplier<'_> {
         let message = self.message_in_log(place)?;
         let offset = self.enqueue_existing(at.stamp, topic, queue, message);
         self.queues.copy_retry(self.core, self.catalog, place, (topic, queue, offset))?;
-        if let Some(group) = only {
+        if let Some(group) = only.map(|group| self.catalog.recipient(group, topic)) {
             self.dead_letters.make_exclusive(
                 self.core,
                 (topic, queue, offset),

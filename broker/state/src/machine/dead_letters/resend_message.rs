@@ -39,6 +39,7 @@ impl DeadLetterApplier<'_> {
         } else {
             self.catalog.topics.get(topic).target_queue(c.queue)
         };
+        let group = self.catalog.recipient(group, topic);
         let message = self.message_in_log(source)?;
         let place = (topic, queue, self.enqueue_existing(at.stamp, topic, queue, message));
         self.dead_letters.make_exclusive(self.core, place, Recipient { group, attempts: 0 });

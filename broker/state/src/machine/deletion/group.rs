@@ -9,16 +9,27 @@ use crate::machine::catalog::{
     DeleteGroup, GroupConfig, PutGroup, PutGroupOptions, QuotaTarget, SettingKind, SwitchGroup,
 };
 use crate::machine::state::State;
-use crate::store::ConsumerGroupId;
+use crate::store::{ConsumerGroupId, TopicId};
 
 impl State {
     /// Deletes a consumer group with its offsets. Its retry and dead-letter topics stay until they
     /// are empty.
     pub(crate) fn delete_group(&mut self, c: DeleteGroup) -> Outcome {
-        let Some(id) = self.catalog.groups.id(&c.group) else {
+        if let Some(lane) = self.catalog.lanes.get(&c.group).cloned() {
+            return self.delete_lane(&c.group, lane);
+        }
+        if self.catalog.groups.id(&c.group).is_none() {
             return Outcome::Rejected(Rejection::GroupNotFound);
-        };
+        }
+
         self.catalog.add_group_tombstone(&mut self.core, &c.group);
+        self.remove_group(c.group);
+        Outcome::Done
+    }
+
+    /// Removes every record of a consumer group that exists.
+    pub(crate) fn remove_group(&mut self, group: ConsumerGroup) {
+        let id = self.catalog.groups.id(&group).expect("the caller has found it");
 
         // 1. End its subscriptions, with their deliveries.
         let topics: Vec<_> = self.subscriptions.of_group(id).map(|(topic, _)| topic).collect();
@@ -27,21 +38,34 @@ impl State {
         }
 
         // 2. Remove the records under its name, which a later group of that name would inherit.
-        self.catalog.remove_quota(&mut self.core, &QuotaTarget::Group(c.group.clone()));
+        self.catalog.remove_quota(&mut self.core, &QuotaTarget::Group(group.clone()));
         for kind in [SettingKind::Group, SettingKind::Switch] {
-            self.catalog.remove_setting_version(&mut self.core, kind, c.group.to_string());
+            self.catalog.remove_setting_version(&mut self.core, kind, group.to_string());
         }
-        self.rollouts.remove_group(&mut self.core.batch, &c.group);
+        self.rollouts.remove_group(&mut self.core.batch, &group);
 
         // 3. Remove the records under its id, and the group itself.
         self.absences.remove_group(&mut self.core.batch, id);
         self.catalog.lite.remove_group(id);
         self.catalog.group_options.remove(&mut self.core.batch, id.0);
+        self.catalog.index_lane(&group);
         self.catalog.groups.remove(id);
         purge::group(&mut self.core.batch, id);
 
-        self.core.effects.push(Effect::GroupChanged { group: c.group });
-        Outcome::Done
+        self.core.effects.push(Effect::GroupChanged { group });
+    }
+
+    /// Removes a consumer group's offsets and deliveries in a topic.
+    pub(crate) fn end_subscription(&mut self, group: ConsumerGroupId, topic: TopicId) {
+        if self.subscriptions.get(group, topic).is_none() {
+            return;
+        }
+
+        let batch = &mut self.core.batch;
+        self.subscriptions.end(group, topic);
+        purge::subscription(batch, group, topic);
+        self.rollouts.edit(batch, topic, self.catalog.groups.name(group)).clear();
+        self.absences.remove_expired(batch, group, topic);
     }
 
     /// Stores a consumer group's options. If they mark it as deleted, its settings are reset, but
@@ -60,6 +84,12 @@ impl State {
         let id = if options.deleted {
             let Some(id) = existing else { return Ok(Outcome::Done) };
 
+            // A lane has no offsets to keep once it has closed.
+            if let Some(lane) = self.catalog.lanes.get(&group).cloned() {
+                self.delete_lane(&group, lane);
+                return Ok(Outcome::Done);
+            }
+
             // As in RocketMQ, the offsets of a lite consumer group are always deleted with it.
             if self.catalog.bound_topic(&group).is_some() {
                 return Ok(self.delete_group(DeleteGroup { group }));
@@ -75,7 +105,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn reset_group_settings(&mut self, id: ConsumerGroupId, group: ConsumerGroup) {
+    pub(super) fn reset_group_settings(&mut self, id: ConsumerGroupId, group: ConsumerGroup) {
         self.catalog.add_group_tombstone(&mut self.core, &group);
         for kind in [SettingKind::Group, SettingKind::Switch] {
             self.catalog.remove_setting_version(&mut self.core, kind, group.to_string());

@@ -49,6 +49,7 @@ impl State {
         self.catalog.other_hosts.remove(&mut self.core.batch, id.0);
         self.catalog.placements.remove(&mut self.core.batch, id);
         self.rollouts.remove_topic(&mut self.core.batch, id);
+        self.catalog.lanes.remove_topic(&mut self.core.batch, id);
         self.queues.key_windows.forget(id);
         self.catalog.topics.remove(id);
 

@@ -16,6 +16,10 @@ impl OffsetApplier<'_> {
             Ok(topic) => topic,
             Err(rejection) => return Outcome::Rejected(rejection),
         };
+        // A closed lane has no unconsumed message below any offset.
+        if self.catalog.is_closed_lane(&c.group, topic) {
+            return Outcome::OffsetCommitted { offset: c.offset };
+        }
         let group = match self.catalog.ensure_group(self.core, &c.group) {
             Ok(group) => group,
             Err(rejection) => return Outcome::Rejected(rejection),

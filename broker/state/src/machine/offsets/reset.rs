@@ -58,6 +58,9 @@ impl OffsetApplier<'_> {
     ) -> Result<(TopicId, ConsumerGroupId, Vec<(QueueId, QueueOffset)>), Rejection> {
         let (id, topic) = self.catalog.topics.find(&c.topic).ok_or(Rejection::TopicNotFound)?;
         let group = self.catalog.groups.id(&c.group).ok_or(Rejection::GroupNotFound)?;
+        if self.catalog.is_closed_lane(&c.group, id) {
+            return Err(Rejection::LaneClosed);
+        }
         let queues = topic.readable();
         let mut targets = Vec::with_capacity(c.queues.len());
         for (queue, to) in &c.queues {

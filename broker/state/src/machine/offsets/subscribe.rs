@@ -11,6 +11,9 @@ impl OffsetApplier<'_> {
         let mut outcome = Ok(Outcome::Done);
         for Subscribe { group, topic, since } in &c.0 {
             let Some(topic) = self.catalog.topics.id(topic) else { continue };
+            if self.catalog.is_closed_lane(group, topic) {
+                continue;
+            }
             match self.catalog.ensure_group(self.core, group) {
                 Ok(group) if self.subscriptions.get(group, topic).is_none() => {
                     self.subscriptions.add(group, topic, *since);

@@ -208,7 +208,10 @@ impl PopApplier<'_> {
         let next = self.subscriptions.next(to.group, to.topic, queue).max(head.min);
         let end = evaluated.end.min(head.max);
         // Offsets between `next` and `from` were not evaluated: skipping them would lose messages.
-        if next < evaluated.start || end <= next {
+        let is_evaluated = evaluated.start <= next && next < end;
+        if !is_evaluated
+            || self.catalog.is_closed_lane(self.catalog.groups.name(to.group), to.topic)
+        {
             set_aside.clear();
             return None;
         }

@@ -38,7 +38,7 @@ impl QueueEntry {
 }
 
 /// A queue's message, at the log position where it was last seen.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct MessageRef {
     pub queue: QueueId,
     pub offset: QueueOffset,

@@ -1,7 +1,6 @@
 //! Applies the commands that decide which consumer groups hold messages, and what they have lost.
 
 use super::commands::{ExpireUnread, ForgetTopic, KeepUnread, RecordActivity};
-use crate::machine::base::keys::purge;
 use crate::machine::base::{ApplyContext, Outcome, Rejection};
 use crate::machine::catalog::Subscribe;
 use crate::machine::state::State;
@@ -15,6 +14,7 @@ impl State {
 
         for Subscribe { group, topic, .. } in &c.0.0 {
             let ids = self.catalog.groups.id(group).zip(self.catalog.topics.id(topic));
+            let ids = ids.filter(|(_, topic)| !self.catalog.is_closed_lane(group, *topic));
             let Some((group, topic)) = ids else { continue };
             self.subscriptions.keep(group, topic);
             subscription::put_kept(&mut self.core.batch, group, topic);
@@ -49,6 +49,9 @@ impl State {
             return Outcome::Rejected(Rejection::GroupNotFound);
         };
         let Some(subscription) = self.subscriptions.get(group, topic) else { return Outcome::Done };
+        if self.catalog.lane_in(&c.group, topic).is_some() {
+            return Outcome::Rejected(Rejection::LaneNotClosed);
+        }
 
         // A reader that never commits has held nothing, so it has nothing to give up.
         let batch = &mut self.core.batch;
@@ -56,10 +59,7 @@ impl State {
             self.absences.note_forgotten(batch, topic, at.stamp);
         }
 
-        self.subscriptions.end(group, topic);
-        purge::subscription(batch, group, topic);
-        self.rollouts.edit(batch, topic, &c.group).clear();
-        self.absences.remove_expired(batch, group, topic);
+        self.end_subscription(group, topic);
 
         Outcome::Done
     }

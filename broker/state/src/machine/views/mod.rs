@@ -6,6 +6,7 @@ pub(super) mod dead_letters;
 mod deletion;
 pub(crate) mod delivery;
 pub(crate) mod in_flight;
+pub(crate) mod lanes;
 pub(crate) mod lite;
 mod messages;
 pub(crate) mod offsets;

@@ -211,6 +211,9 @@ impl State {
             }
         };
         let group_id = self.catalog.groups.id(group).ok_or(Rejection::GroupNotFound)?;
+        if self.catalog.is_closed_lane(group, id) {
+            return Err(Rejection::LaneClosed);
+        }
         let next = self.subscriptions.next(group_id, id, queue).max(held.start);
 
         // Below `next`, all messages are consumed but those in flight and those set aside.

@@ -78,8 +78,10 @@ impl State {
         all.filter(|group| !self.is_deleted(*group)).collect()
     }
 
+    /// A deleted lane still holds the messages that it has to return.
     fn is_deleted(&self, group: ConsumerGroupId) -> bool {
-        self.catalog.group_options.get(group.0).is_some_and(|options| options.deleted)
+        let options = self.catalog.group_options.get(group.0);
+        options.is_some_and(|options| options.deleted && options.lane.is_none())
     }
 
     /// For each consumer group, the messages below `end` that it waits for.

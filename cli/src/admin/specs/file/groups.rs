@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use proto::{
     ConsumerGroup,
-    admin::{ExponentialBackoff, GroupSpec, RetryBackoff},
+    admin::{ExponentialBackoff, GroupSpec, LaneSpec, RetryBackoff},
     lite::AllGroupAttributes,
     spec::{Order, StoredGroup},
 };
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{admin::metadata::rocketmq_metadata::MAX_RETRIES, yaml::Node};
 
-const KEYS: [&str; 10] = [
+const KEYS: [&str; 14] = [
     "enabled",
     "ordered",
     "retries",
@@ -23,6 +23,10 @@ const KEYS: [&str; 10] = [
     "retry_queue",
     "notify_members",
     "expire_unread",
+    "lane_of",
+    "lane_filter",
+    "lane_percent",
+    "lane_fallback",
     "request_modes",
     "attributes",
 ];
@@ -46,6 +50,7 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<GroupSpec> {
         retries_disabled: disabled("retry_queue")?,
         notify_disabled: disabled("notify_members")?,
         expire_unread: optional(node, "expire_unread", flag)?,
+        lane: lane(node)?,
         request_modes: table(node, "request_modes")?,
         ..Default::default()
     };
@@ -53,6 +58,20 @@ pub(super) fn parse(name: &str, node: &Node) -> Result<GroupSpec> {
     spec.request_modes.values_mut().for_each(|mode| mode.make_ascii_uppercase());
     spec.attributes = table(node, "attributes")?;
     Ok(StoredGroup::new(name).changed(&spec, 1)?.spec())
+}
+
+fn lane(node: &Node) -> Result<Option<LaneSpec>> {
+    let base = optional(node, "lane_of", str::parse::<ConsumerGroup>)?;
+    let lane = LaneSpec {
+        base: base.map(|base| base.to_string()).unwrap_or_default(),
+        filter: optional(node, "lane_filter", str::parse)?,
+        percent: optional(node, "lane_percent", number)?,
+        fallback_ms: optional(node, "lane_fallback", duration)?,
+    };
+
+    let is_lane = lane != LaneSpec::default();
+    ensure!(!is_lane || !lane.base.is_empty(), "line {}: a lane needs lane_of", node.line);
+    Ok(is_lane.then_some(lane))
 }
 
 fn retries(text: &str) -> Result<u32, String> {

@@ -171,6 +171,7 @@ fn quota(kind: LimitedKind, name: &str, node: &Node) -> Result<Quota> {
     match kind {
         LimitedKind::Topic => drop(name.parse::<Topic>()?),
         LimitedKind::Group => drop(name.parse::<ConsumerGroup>()?),
+        LimitedKind::User => proto::acl::check_user_name(name)?,
         _ => drop(name.parse::<ClientId>()?),
     }
     node.known_keys(&["messages_per_second", "bytes_per_second"])?;

@@ -93,6 +93,7 @@ pub(in crate::admin) fn group_changes(spec: &admin::GroupSpec) -> Vec<Change> {
         [spec.broadcast_disabled, spec.retries_disabled, spec.notify_disabled, spec.expire_unread];
     let has_options = flags.iter().any(Option::is_some)
         || spec.ignore_order()
+        || spec.lane.is_some()
         || spec.informational.is_some()
         || !spec.request_modes.is_empty();
     let has_attributes = !spec.attributes.is_empty();
@@ -142,6 +143,7 @@ pub(in crate::admin) fn kind(kind: LimitedKind) -> &'static str {
         LimitedKind::Topic => "Topic",
         LimitedKind::Group => "Group",
         LimitedKind::Client => "Client",
+        LimitedKind::User => "User",
         LimitedKind::Unspecified => "Cluster",
     }
 }

@@ -15,7 +15,7 @@ use proto::users::permission::Kind;
 const PACKAGE: &str = "raftmq.admin.v1";
 
 const TOPIC_FIELDS: &[&str] = &["topic", "delete_topic", "pop_topics", "pull_topics"];
-const GROUP_FIELDS: &[&str] = &["group", "delete_group"];
+const GROUP_FIELDS: &[&str] = &["group", "delete_group", "base"];
 /// The string fields that hold no name of a topic, a consumer group or a user.
 const OTHER_FIELDS: &[&str] = &[
     "after",
@@ -24,6 +24,7 @@ const OTHER_FIELDS: &[&str] = &[
     "broker_names",
     "cursor",
     "dedup_key",
+    "filter",
     "informational",
     "key",
     "message_id",

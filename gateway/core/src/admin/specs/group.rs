@@ -9,7 +9,7 @@ use proto::{
     spec::{Catalog, StoredGroup, differences, group_settings},
 };
 
-use super::write::{Mode, Write, require_expire_unread};
+use super::write::{Mode, Write, require_known};
 use crate::{
     Caller,
     admin::{AdminFanout, fanout::rejected, settings::next_version},
@@ -38,7 +38,10 @@ impl AdminFanout {
             match catalog {
                 Ok(catalog) => {
                     if change.expire_unread() {
-                        require_expire_unread(&broker, catalog.feature_level)?;
+                        require_known("expire_unread", &broker, catalog.feature_level)?;
+                    }
+                    if change.lane.is_some() {
+                        require_known("a lane", &broker, catalog.feature_level)?;
                     }
                     // Until then it receives everything concurrently anyway, so a deploy need not fail.
                     if catalog.feature_level < IGNORE_ORDER_LEVEL {
@@ -64,6 +67,11 @@ impl AdminFanout {
         let old = known.unwrap_or(&defaults);
         let new = old.changed(&change, next_version(old.version()));
         let new = new.map_err(|error| rejected(error.to_string()))?;
+        if let Some(lane) = new.options.lane.as_ref().filter(|_| old.options.lane.is_none()) {
+            // A broker group that missed the change would give the lane all its messages.
+            unreachable.pop().map_or(Ok(()), |(_, error)| Err(error.before_any_change()))?;
+            self.check_base(caller, &lane.base).await?;
+        }
 
         let writes = catalogs.into_iter().map(|(broker, catalog)| Write {
             broker,
@@ -88,5 +96,19 @@ impl AdminFanout {
         }
         response.group = Some(spec);
         Ok(response)
+    }
+
+    /// With a misspelt base, the lane and the real base would both get the lane's messages.
+    async fn check_base(&self, caller: &Caller, base: &str) -> Result<(), Error> {
+        let request = ListSpecsRequest { group: base.to_owned(), ..Default::default() };
+        let listed = self.specs(caller, request).await?;
+        if listed.groups.iter().any(|spec| spec.group == base) {
+            return Ok(());
+        }
+
+        let message = format!("consumer group {base} does not exist, so it cannot have a lane");
+        Err(listed
+            .error
+            .unwrap_or_else(|| Error::new(Fate::Rejected, Cause::GroupNotFound, message)))
     }
 }

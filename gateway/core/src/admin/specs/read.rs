@@ -70,7 +70,7 @@ impl AdminFanout {
         match kind {
             LimitedKind::Topic => name.clone_into(&mut request.topic),
             LimitedKind::Group => name.clone_into(&mut request.group),
-            LimitedKind::Client => name.clone_into(&mut request.quota_client),
+            LimitedKind::Client | LimitedKind::User => name.clone_into(&mut request.quota_client),
             LimitedKind::Unspecified => {}
         }
 

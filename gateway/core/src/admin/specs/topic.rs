@@ -17,7 +17,7 @@ use super::{
     keys::RouteChange,
     layout::Layout,
     order,
-    write::{Mode, Write, require_expire_unread},
+    write::{Mode, Write, require_known},
 };
 use crate::{
     Caller, TopicRoute,
@@ -190,7 +190,8 @@ impl AdminFanout {
         let mut layout = self.layout(caller, topic, before, &names).await?;
         if change.expires_unread() {
             let mut levels = layout.levels.iter();
-            levels.try_for_each(|(broker, level)| require_expire_unread(broker, *level))?;
+            levels
+                .try_for_each(|(broker, level)| require_known("expire_unread", broker, *level))?;
         }
         edits.iter().for_each(|(chosen, host)| layout.edit(chosen, host));
         layout.share_options(&versions.new_among(&names));

@@ -21,16 +21,20 @@ pub(super) struct Mode {
     pub(super) hide_unread: bool,
 }
 
-/// The feature level from which a broker group knows `expire_unread`.
-const EXPIRE_UNREAD_LEVEL: u32 = 12;
+/// The feature level from which a broker group knows `expire_unread` and lanes.
+const NEW_SETTINGS_LEVEL: u32 = 12;
 
-/// A leader that does not know `expire_unread` would drop it, and report success.
-pub(super) fn require_expire_unread(broker: &BrokerName, feature_level: u32) -> Result<(), Error> {
-    if feature_level >= EXPIRE_UNREAD_LEVEL {
+/// A leader that does not know a setting would drop it, and report success.
+pub(super) fn require_known(
+    setting: &str,
+    broker: &BrokerName,
+    feature_level: u32,
+) -> Result<(), Error> {
+    if feature_level >= NEW_SETTINGS_LEVEL {
         return Ok(());
     }
     Err(rejected(format!(
-        "expire_unread needs feature level {EXPIRE_UNREAD_LEVEL}, but {broker} is at level \
+        "{setting} needs feature level {NEW_SETTINGS_LEVEL}, but {broker} is at level \
          {feature_level}; upgrade all its replicas first"
     )))
 }

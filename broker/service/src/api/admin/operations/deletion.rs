@@ -39,10 +39,15 @@ impl Run<'_> {
 
     pub(super) async fn delete_group(&mut self, group: ConsumerGroup) -> Result<(), Error> {
         let request = PreviewDeletionRequest { group: group.to_string(), ..Default::default() };
-        let counts = self.count(request).await?;
+        let mut counts = self.count(request).await?;
+
+        // A lane's unread messages and retries go to its base.
+        let lane = self.broker.view().read(|state| state.catalog.lanes.get(&group).cloned());
+        counts.retain(|item| lane.is_none() || item.kind() == Kind::DeadLetters);
 
         if self.is_plan {
-            self.outcome.is_absent = self.broker.view().consumer_group(&group).is_none();
+            let is_missing = self.broker.view().consumer_group(&group).is_none();
+            self.outcome.is_absent = is_missing || lane.is_some_and(|lane| lane.is_deleted);
         } else {
             let deletion = self.broker.catalog.delete_group(group, self.deadline).await;
             self.outcome.is_absent = is_absent(deletion)?;

@@ -16,8 +16,9 @@ pub(in crate::api::admin) async fn alter(
 ) -> Result<AlterSpecResponse, Error> {
     let parts = request.parts.ok_or(Error::BadSetting { field: "parts", why: "are missing" })?;
     let mut put = command(broker, parts)?;
-    if let PutSpec::Topic(put) = &mut put {
-        put.create_only = request.create_only;
+    match &mut put {
+        PutSpec::Topic(put) => put.create_only = request.create_only,
+        PutSpec::Group { put, .. } => broker.catalog.check_lanes(put)?,
     }
     if request.dry_run {
         broker.replica.catch_up(deadline()).await?;

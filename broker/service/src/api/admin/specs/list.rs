@@ -51,8 +51,13 @@ pub async fn list(broker: &Broker, request: &ListSpecsRequest) -> Result<SpecLis
     }
 
     if request.with_quotas && is_named && !request.all_topics && !request.all_groups {
-        let targets =
-            [topic.clone().map(QuotaTarget::Topic), group.clone().map(QuotaTarget::Group), client];
+        let user = client.as_ref().map(|_| QuotaTarget::User(request.quota_client.clone()));
+        let targets = [
+            topic.clone().map(QuotaTarget::Topic),
+            group.clone().map(QuotaTarget::Group),
+            client,
+            user,
+        ];
         for (of, quota) in view.quotas_of(targets.into_iter().flatten()) {
             let version = view.setting_version(&SettingKey::quota(&of));
             listing.quotas.push(changes::quota(of, quota, version));

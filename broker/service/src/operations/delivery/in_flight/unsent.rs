@@ -94,9 +94,7 @@ impl DeliveryOps {
         let Some(filters) = self.rollouts.recorded(&key) else { return Ok(false) };
 
         let interests = Interests::new(Some(&poll.filter), Some(&filters));
-        self.messages.as_filtered(stored, |message| {
-            self.messages.wanted_by(&interests, message) != WantedBy::Nobody
-        })
+        Ok(self.messages.wants_stored(&interests, stored)? != WantedBy::Nobody)
     }
 
     /// Sets messages aside until the rollout ends, and only then acknowledges their deliveries.

@@ -97,7 +97,7 @@ impl<'a> InspectedMessages<'a> {
     /// Whether only another member wants a message; `None` if it must be read first.
     fn is_for_other(&self, entry: &Entry, pick_request: &PickRequest<'_>) -> Option<bool> {
         let Some(for_others) = &self.for_others else {
-            let verdict = pick_request.filter_state.verdict(entry.position, entry.tag_hash);
+            let verdict = pick_request.filter_state.by_tag(entry.tag_hash);
             return Some(verdict == Verdict::ForOtherMember);
         };
         self.messages.contains_key(&entry.position).then(|| for_others.contains(&entry.position))
@@ -360,7 +360,7 @@ impl OrderedPlan {
             if self.plan.full {
                 break;
             }
-            let verdict = pick_request.filter_state.verdict(entry.position, entry.tag_hash);
+            let verdict = pick_request.filter_state.by_tag(entry.tag_hash);
             let (wanted, block) = match (verdict, inspected.get(entry.position)) {
                 (Verdict::Unwanted, _) => (false, 0),
                 (_, Some(known)) => known,
@@ -450,7 +450,7 @@ impl OrderedPlan {
 }
 
 fn is_unwanted(entry: &Entry, pick_request: &PickRequest<'_>) -> bool {
-    pick_request.filter_state.verdict(entry.position, entry.tag_hash) == Verdict::Unwanted
+    pick_request.filter_state.by_tag(entry.tag_hash) == Verdict::Unwanted
 }
 
 #[cfg(test)]

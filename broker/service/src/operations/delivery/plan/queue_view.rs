@@ -237,7 +237,7 @@ impl QueueView<'_> {
 
 impl DeliveryOps {
     /// Runs a planner on a group's view of a topic's queues; `None` if the topic does not exist, or
-    /// the filters of its rollout have changed. It blocks applying, so it must be short.
+    /// the reader's interests have changed. It blocks applying, so it must be short.
     pub(crate) fn plan<T>(
         &self,
         poll: &ReceiveRequest,
@@ -247,9 +247,7 @@ impl DeliveryOps {
     ) -> Result<Option<T>, Error> {
         let ReceiveRequest { group, topic, .. } = poll;
         self.view.read(|state| {
-            if state.topic(topic).is_none()
-                || state.rollout_filters(group, topic) != skipped.rollout()
-            {
+            if state.topic(topic).is_none() || !skipped.is_current(state, group, topic) {
                 return Ok(None);
             }
             skipped.validate(state.topics_version());

@@ -5,11 +5,13 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use proto::{QueueId, QueueOffset};
+use proto::{ConsumerGroup, Filter, QueueId, QueueOffset, Topic};
 
 use super::misses::Misses;
 use super::unordered::MAX_QUEUES_PER_COMMAND;
 use crate::machine::rollouts::RolloutFilters;
+use crate::machine::{Share, State};
+use crate::operations::messages::Interests;
 
 /// Thresholds for proposing skips: skipped messages per queue, and queues with skipped messages.
 /// A plan that stopped at its limit of queues must not wait, or the others would not be scanned.
@@ -23,6 +25,8 @@ pub(crate) struct Skipped {
     topics_version: u64,
     /// The filters of the rollout under which the ranges were found.
     rollout: Option<Arc<RolloutFilters>>,
+    /// The consumer group's share under which the ranges were found.
+    share: Option<Share>,
     /// The poll is about to end, so nothing is deferred.
     pub(crate) flush: bool,
     /// The messages that the last scan could not examine.
@@ -51,12 +55,27 @@ impl Skipped {
         self.rollout.as_ref()
     }
 
-    /// Forgets the ranges if the filters have changed: a new member may want their messages.
-    pub(crate) fn set_rollout(&mut self, filters: Option<Arc<RolloutFilters>>) {
-        if self.rollout != filters {
-            self.rollout = filters;
+    /// Forgets the ranges if the filters or the share have changed, since their messages may be wanted
+    /// now. Returns the interests of a reader with this filter.
+    pub(crate) fn update(
+        &mut self,
+        filter: &Filter,
+        rollout: Option<Arc<RolloutFilters>>,
+        share: Option<Share>,
+    ) -> Interests {
+        if self.rollout != rollout || self.share != share {
+            self.rollout = rollout;
+            self.share = share;
             self.ranges.clear();
         }
+        Interests::new(Some(filter), self.rollout.as_deref()).within(self.share.clone())
+    }
+
+    /// Whether the last [`Self::update`] holds for all messages of this state.
+    pub(crate) fn is_current(&self, state: &State, group: &ConsumerGroup, topic: &Topic) -> bool {
+        state.rollout_filters(group, topic) == self.rollout()
+            && state.share(group, topic) == self.share
+            && self.share.as_ref().is_none_or(Share::is_readable)
     }
 
     /// The first offset from `from` on that is not known to be filtered out.

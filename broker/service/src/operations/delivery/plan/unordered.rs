@@ -249,7 +249,7 @@ impl Plan {
             if self.full {
                 break;
             }
-            match pick_request.filter_state.verdict(entry.position, entry.tag_hash) {
+            match pick_request.filter_state.verdict(entry.message(queue), entry.tag_hash) {
                 Verdict::Unwanted => (),
                 Verdict::ForOtherMember => {
                     self.set_aside.entry(queue).or_default().push(entry.offset);
@@ -418,9 +418,11 @@ mod tests {
     fn an_unfiltered_message_is_neither_delivered_nor_skipped() {
         let queues = Fake { lengths: [7, 0], next: [0, 0], overdue: Vec::new() };
         let mut verdicts = Verdicts::default();
-        [(0, WantedBy::Reader), (1, WantedBy::Nobody), (3, WantedBy::Reader)]
-            .into_iter()
-            .for_each(|(offset, wanted)| verdicts.add(LogOffset(1000 + offset), wanted));
+        let entries = queues.entries(QueueId(0), QueueOffset(0), 7).unwrap();
+        for (index, wanted) in [(0, WantedBy::Reader), (1, WantedBy::Nobody), (3, WantedBy::Reader)]
+        {
+            verdicts.add(entries[index].message(QueueId(0)), wanted);
+        }
         let pick_request =
             PickRequest { filter_state: FilterState::Evaluated(&verdicts), ..pick_request(10) };
         let (plan, picks) = run_plan(&queues, &ReservedOffsets::default(), &pick_request);

@@ -1,5 +1,5 @@
-//! Evaluates an SQL filter on the next messages of the queues. It needs their properties, which are
-//! only in the log.
+//! Evaluates an SQL filter or a lane's rule on the next messages of the queues. It needs their
+//! properties, which are only in the log.
 //!
 //! Messages are read without holding a lock, and the results are used when the call plans its
 //! batch. A message that has not been evaluated by then is left to the next round.
@@ -14,6 +14,7 @@ use crate::machine::{MessageRef, Retry};
 use crate::operations::delivery::DeliveryOps;
 use crate::operations::delivery::plan::skipped::Skipped;
 use crate::operations::delivery::plan::unordered::Queues;
+use crate::operations::lanes::LaneRead;
 use crate::operations::messages::{Interests, MessageOps, ReceiveRequest, WantedBy};
 use crate::replica::{Error, SubscriptionKey};
 
@@ -25,6 +26,28 @@ const MAX_BYTES_EVALUATED: u64 = 8 << 20;
 const INLINE_BYTES: u64 = 1 << 20;
 
 impl DeliveryOps {
+    /// Which messages the call gets. It first records a new member's filter, and opens its lane.
+    pub(super) async fn interests(
+        &self,
+        poll: &ReceiveRequest,
+        subscription: &SubscriptionKey,
+        skipped: &mut Skipped,
+    ) -> Result<Interests, Error> {
+        let ReceiveRequest { group, topic, filter, wait_until, deadline, .. } = poll;
+        let read = LaneRead {
+            group,
+            topic,
+            filter,
+            has_own_filter: false,
+            wait_until: *wait_until,
+            deadline: *deadline,
+        };
+        self.lanes.enter(read).await?;
+
+        let rollout = self.rollouts.filters(subscription, *deadline).await?;
+        Ok(skipped.update(filter, rollout, self.view.read(|state| state.share(group, topic))))
+    }
+
     /// Evaluates the expression on the group's next messages, starting at queue `first`. Stops when
     /// enough match for one response, or at the limit of a round.
     pub(super) async fn evaluate_filter(
@@ -92,12 +115,12 @@ fn read(
 ) -> Result<Verdicts, Error> {
     let mut verdicts = Verdicts::default();
     let mut wanted = 0;
-    let judged = messages.view.inspect_retained(topic, candidates, |position, message| {
-        (position, messages.wanted_by(interests, message))
+    let judged = messages.view.inspect_retained(topic, candidates, |at, message| {
+        (at, messages.wanted_by(interests, at, message))
     })?;
     for verdict in judged {
-        let (position, wanted_by) = verdict?;
-        verdicts.add(position, wanted_by);
+        let (at, wanted_by) = verdict?;
+        verdicts.add(at, wanted_by);
         wanted += usize::from(wanted_by == WantedBy::Reader);
         if wanted == enough {
             break;

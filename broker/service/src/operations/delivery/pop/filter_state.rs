@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use commitlog::position::LogOffset;
-
+use crate::machine::MessageRef;
 use crate::operations::messages::{Interests, WantedBy};
 
 /// Decides which queue entries match a receive call's filter.
@@ -31,13 +30,24 @@ pub(crate) enum Verdict {
     Unknown,
 }
 
-/// Results of an expression by log position, which keeps identifying a message even if its topic
+impl Verdict {
+    fn of(wanted_by: Option<WantedBy>) -> Self {
+        match wanted_by {
+            Some(WantedBy::Reader) => Self::Wanted,
+            Some(WantedBy::OtherMember) => Self::ForOtherMember,
+            Some(WantedBy::Nobody) => Self::Unwanted,
+            None => Self::Unknown,
+        }
+    }
+}
+
+/// Results by queue entry. The log position in the key keeps identifying a message even if its topic
 /// changes.
 #[derive(Debug, Default)]
-pub(crate) struct Verdicts(HashMap<LogOffset, WantedBy>);
+pub(crate) struct Verdicts(HashMap<MessageRef, WantedBy>);
 
 impl Verdicts {
-    pub(crate) fn add(&mut self, message: LogOffset, wanted_by: WantedBy) {
+    pub(crate) fn add(&mut self, message: MessageRef, wanted_by: WantedBy) {
         self.0.insert(message, wanted_by);
     }
 }
@@ -54,21 +64,23 @@ impl<'a> FilterState<'a> {
         }
     }
 
-    /// Whether the message at `position` with this tag hash matches.
-    pub(crate) fn verdict(&self, position: LogOffset, tag_hash: u64) -> Verdict {
-        let wanted_by = match self {
+    /// Whether a queue's message with this tag hash matches.
+    pub(crate) fn verdict(&self, at: MessageRef, tag_hash: u64) -> Verdict {
+        match self {
+            Self::Evaluated(verdicts) => Verdict::of(verdicts.0.get(&at).copied()),
+            Self::All | Self::Tags(_) | Self::Rollout(_) => self.by_tag(tag_hash),
+        }
+    }
+
+    /// The verdict as far as the tag decides it.
+    pub(crate) fn by_tag(&self, tag_hash: u64) -> Verdict {
+        Verdict::of(match self {
             Self::All => Some(WantedBy::Reader),
             Self::Tags(hashes) if hashes.contains(&tag_hash) => Some(WantedBy::Reader),
             Self::Tags(_) => Some(WantedBy::Nobody),
             Self::Rollout(interests) => Some(interests.by_tag(tag_hash)),
-            Self::Evaluated(verdicts) => verdicts.0.get(&position).copied(),
-        };
-        match wanted_by {
-            Some(WantedBy::Reader) => Verdict::Wanted,
-            Some(WantedBy::OtherMember) => Verdict::ForOtherMember,
-            Some(WantedBy::Nobody) => Verdict::Unwanted,
-            None => Verdict::Unknown,
-        }
+            Self::Evaluated(_) => None,
+        })
     }
 
     /// Whether every entry matches.

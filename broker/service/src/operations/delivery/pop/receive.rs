@@ -30,7 +30,7 @@ use crate::operations::messages::assemble::assemble;
 use crate::operations::messages::{
     Body, Interests, PROPOSAL_RESERVE, Packed, ReceiveRequest, StoredMessage,
 };
-use crate::operations::quotas::quota_targets;
+use crate::operations::quotas::Load;
 use crate::replica::{
     Bound, Error, ErrorOutcome, Limit, MessageReader, RESPONSE_BYTES, ReadSpan, ResponseSize,
     SubscriptionKey, proposal_deadline, propose, unexpected,
@@ -185,6 +185,7 @@ impl DeliveryOps {
             Err(error) => return Err(error),
         };
         self.may_consume(poll, config.as_ref())?;
+        self.quotas.await_quotas(poll.consumer(), poll.deadline).await;
         self.quotas.check_quotas(poll.consumer())?;
         let subscription = SubscriptionKey { group: poll.group.clone(), topic: poll.topic.clone() };
         if config.map_or(Ok(false), |config| self.is_lite_poll(poll, &config))? {
@@ -327,8 +328,7 @@ impl DeliveryOps {
         subscription: &SubscriptionKey,
         skipped: &mut Skipped,
     ) -> Result<Option<PendingPop>, Error> {
-        skipped.set_rollout(self.rollouts.filters(subscription, poll.deadline).await?);
-        let interests = Interests::new(Some(&poll.filter), skipped.rollout().map(Arc::as_ref));
+        let interests = self.interests(poll, subscription, skipped).await?;
 
         skipped.misses.clear();
         let found = if self.receives_in_order(poll) {
@@ -661,6 +661,6 @@ impl DeliveryOps {
         self.replica.metrics.delivered(subscription, first, false);
         self.replica.metrics.delivered(subscription, again, true);
         let bodies = messages.iter().map(|delivered| delivered.message.body);
-        self.quotas.charge(quota_targets(&poll.group, Some(&poll.client)), bodies);
+        self.quotas.charge_delivery(poll.consumer(), Load::of(bodies));
     }
 }

@@ -97,13 +97,13 @@ impl DeliveryOps {
         let prefilter = prefilter.cloned();
         let topic = poll.topic.clone();
         let read = move || {
-            let inspect = |position, message: &BorrowedMessage<'_>| {
+            let inspect = |at: MessageRef, message: &BorrowedMessage<'_>| {
                 // Every filter is applied again before the message is sent.
                 let wanted_by = match &prefilter {
-                    Some(interests) => messages.wanted_by(interests, message),
+                    Some(interests) => messages.wanted_by(interests, at, message),
                     None => WantedBy::Reader,
                 };
-                (position, wanted_by, block_of(message))
+                (at.position, wanted_by, block_of(message))
             };
             view.inspect_retained(&topic, &unread, inspect)?.collect()
         };

@@ -1,6 +1,7 @@
 //! Generates commands: mostly about things that exist, sometimes with extreme values.
 
 mod dead_letters;
+mod lanes;
 mod placement;
 mod retention;
 mod rollouts;
@@ -224,6 +225,9 @@ impl Generator<'_> {
     pub(crate) fn command(&mut self) -> Encoded {
         if self.one_in(25) {
             return self.rollout().encode();
+        }
+        if self.one_in(30) {
+            return self.lanes().encode();
         }
         if self.one_in(48) {
             return self.retention().encode();

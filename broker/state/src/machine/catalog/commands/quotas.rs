@@ -24,6 +24,8 @@ pub enum QuotaTarget {
     Group(ConsumerGroup),
     /// Limits the client's sends and the deliveries to it.
     Client(ClientId),
+    /// Limits the sends of all the user's clients, and the deliveries to them. Feature level 12.
+    User(String),
 }
 
 // Commands, the store and the digest share this layout.
@@ -32,6 +34,7 @@ layout! {
         0 => Topic(topic),
         1 => Group(group),
         2 => Client(client),
+        3 => User(user),
     }
 }
 
@@ -41,6 +44,7 @@ impl fmt::Display for QuotaTarget {
             Self::Topic(topic) => write!(f, "topic {topic}"),
             Self::Group(group) => write!(f, "consumer group {group}"),
             Self::Client(client) => write!(f, "client {client}"),
+            Self::User(user) => write!(f, "user {user}"),
         }
     }
 }

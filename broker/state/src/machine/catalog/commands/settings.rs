@@ -75,12 +75,12 @@ impl Setting {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SettingKey {
     pub kind: SettingKind,
-    /// The name of the topic, consumer group or client.
+    /// The name of the topic, consumer group, client or user.
     pub name: String,
 }
 
 impl SettingKey {
-    /// The quota of a topic, a consumer group or a client.
+    /// The quota of a topic, a consumer group, a client or a user.
     #[must_use]
     pub fn quota(of: &QuotaTarget) -> Self {
         match of {
@@ -93,6 +93,7 @@ impl SettingKey {
             QuotaTarget::Client(client) => {
                 Self { kind: SettingKind::ClientQuota, name: client.to_string() }
             }
+            QuotaTarget::User(user) => Self { kind: SettingKind::UserQuota, name: user.clone() },
         }
     }
 }
@@ -106,17 +107,19 @@ pub enum SettingKind {
     GroupQuota = 3,
     ClientQuota = 4,
     Retention = 5,
+    UserQuota = 6,
 }
 
 impl SettingKind {
     /// Every kind, by number.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Group,
         Self::Switch,
         Self::TopicQuota,
         Self::GroupQuota,
         Self::ClientQuota,
         Self::Retention,
+        Self::UserQuota,
     ];
 
     /// The kind with this number.

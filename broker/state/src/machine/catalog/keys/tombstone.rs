@@ -2,7 +2,7 @@
 //! lifted quotas (feature level 10).
 //!
 //! ```text
-//! key    47 | kind 1: topic 0, consumer group 1; quota of a topic 2, group 3, client 4 | name
+//! key    47 | kind 1: topic 0, consumer group 1; quota of a topic 2, group 3, client 4, user 5 | name
 //! value  version 8
 //! ```
 
@@ -19,6 +19,7 @@ pub enum Kind {
     TopicQuota = 2,
     GroupQuota = 3,
     ClientQuota = 4,
+    UserQuota = 5,
 }
 
 #[derive(Debug)]
@@ -66,6 +67,7 @@ fn parse_key(key: &[u8]) -> Option<(Kind, String)> {
         [_, 2, name @ ..] => (Kind::TopicQuota, name),
         [_, 3, name @ ..] => (Kind::GroupQuota, name),
         [_, 4, name @ ..] => (Kind::ClientQuota, name),
+        [_, 5, name @ ..] => (Kind::UserQuota, name),
         _ => return None,
     };
     Some((kind, str::from_utf8(name).ok()?.to_owned()))

@@ -43,7 +43,7 @@ final class DrainLoads {
     var command = round.command;
     var addresses = command.list("classic");
     var ends = RemotingAdmin.of(round).ends(command.topic());
-    String group = Round.newName("group");
+    String group = command.text("group", Round.newName("group"));
     int members = command.number("broadcast", addresses.size());
 
     var controls = new ArrayList<PullControl>();
