@@ -8,14 +8,14 @@ import argparse
 import json
 import statistics
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 
 import isolation
 import report
 from client import Driver, run_tool
-from cluster import Cluster
+from cluster import Cluster, Failed
 from loads import KIB, RICH
 from systems import Context, install_driver
 from systems.raftmq import SYSTEMS
@@ -52,14 +52,19 @@ class Bench:
         self._driver = driver
         self._address = str(driver.addresses["grpc"])
 
-    def mqadmin(self, *words: object) -> None:
-        run_tool(self._driver.cluster, self._binaries / "mqadmin", *words, "-n", self._address)
+    def mqadmin(self, *words: object) -> str:
+        return run_tool(self._driver.cluster, self._binaries / "mqadmin", *words, "-n", self._address)
 
     def open_lane(self, base: str, flags: tuple[str, str]) -> None:
         lane = f"{base}-lane"
         self.mqadmin("updateSubGroup", "-g", base)
         self.mqadmin("updateSubGroup", "-g", lane, "--laneOf", base, "--laneFallback", "1h", *flags)
-        self.receive(lane, seconds=0.1)
+
+        # The tool fails because the topic is still empty, but its call has opened the lane.
+        with suppress(Failed):
+            self.receive(lane, seconds=0.1)
+        if f"open in {TOPIC}" not in self.mqadmin("consumerProgress", "-g", base):
+            raise Failed(f"{lane} has not opened")
 
     def pull(self, group: str) -> float:
         """The first call writes the backlog."""
