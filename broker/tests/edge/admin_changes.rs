@@ -228,7 +228,8 @@ async fn a_quota_holds_back_and_is_told_and_lifted() {
     }
     let batch: Vec<_> = (0..5).map(|n| message("t", &format!("id-{n}"), "b")).collect();
     client.sent(&batch).await;
-    let quota = quota(LimitedKind::Group, "g", 2);
+    // The debt of the first response is too large to wait for.
+    let quota = quota(LimitedKind::Group, "g", 1);
     assert_eq!(change(&client, Change::PutQuota(quota)).await, None);
     assert_eq!(client.receive(poll("g", "t")).await.status.code, OK);
     assert_eq!(client.receive(poll("g", "t")).await.status.code, TOO_MANY_REQUESTS);

@@ -93,8 +93,9 @@ impl Attempted {
     }
 }
 
-/// A quota delays a send only until this long before its deadline.
-const COMMIT_TIME: Duration = Duration::from_secs(1);
+/// A quota delays a send only until this long before its deadline, which leaves a delay of 700 ms.
+/// Java makes three attempts within one timeout, and the last must not be stored after it has ended.
+const TIME_FOR_RETRIES: Duration = Duration::from_millis(2300);
 
 async fn call_leader(
     sends: &[&PendingSend],
@@ -107,7 +108,7 @@ async fn call_leader(
     let time_left = oldest.caller.deadline.saturating_duration_since(Instant::now());
     let request = Sends {
         max_delay_ms: time_left
-            .saturating_sub(COMMIT_TIME)
+            .saturating_sub(TIME_FOR_RETRIES)
             .as_millis()
             .try_into()
             .unwrap_or(u32::MAX),

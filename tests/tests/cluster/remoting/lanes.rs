@@ -212,6 +212,34 @@ async fn a_deleted_lane_returns_its_deliveries_and_refuses_its_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_outlives_its_lane_brings_no_retry_back() {
+    let cluster = Cluster::of(1).start().await;
+    let mut producer = connect(&cluster, 1).await;
+    create_lane(&cluster, "1h").await;
+    let mut base = Member::join(&cluster, GROUP).await;
+    let mut canary = Member::join(&cluster, LANE).await;
+    send_all(&mut producer, "g0").await;
+
+    let failure = send_back(canary.take(1).await[0].ticket);
+    canary.connection.ok(failure.with("group", LANE).with("delayLevel", 18)).await;
+    canary.commit().await;
+    admin(&cluster, &format!("deleteSubGroup -g {LANE} --yes")).await;
+    assert_eq!(bodies(&base.take(1).await), "g0");
+
+    // It has never read its retries, so it goes on committing and pulling their first offset.
+    let retries = format!("%RETRY%{LANE}");
+    canary.call(commit(0).with("topic", &retries)).await;
+    let progress = admin(&cluster, &format!("consumerProgress -g {GROUP}")).await;
+    assert!(progress["lanes"][0]["retries"].as_u64().is_none_or(|count| count == 0), "{progress}");
+
+    create_lane(&cluster, "1h").await;
+    let pulled = canary.call(pull(0).with("topic", &retries)).await;
+    assert_eq!((&pulled.fields["nextBeginOffset"][..], pulled.body.len()), ("1", 0));
+    assert_eq!(bodies(&base.take(0).await), "");
+    cluster.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_percentage_divides_the_keys_alike_on_two_broker_groups() {
     const KEYS: usize = 60;
     let cluster = Cluster::of(1).groups(2).start().await;
@@ -262,8 +290,8 @@ async fn lanes_are_refused_where_they_would_lose_order_or_messages() {
         ("-g new --lanePercent 5", "give --laneOf"),
         ("-g audit --laneOf billing --lanePercent 5", "has consumed"),
         ("-g billing-grey --laneOf audit", "keeps its base"),
-        ("-g billing-grey -o true", "neither be ordered"),
-        ("-g billing -o true", "neither be ordered"),
+        ("-g billing-grey -o true", "can be ordered"),
+        ("-g billing -o true", "can be ordered"),
     ] {
         let output = refusal(&cluster, &format!("updateSubGroup {flags}")).await;
         assert!(output.contains(reason), "{flags}: {output}");

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tests::classic::Connection;
+use tests::node::Node;
 use tests::security::{Secured, secret_key};
-use tests::{Cluster, mqadmin};
+use tests::{Cluster, http, mqadmin};
 
 use super::messages::{connect, records};
 use super::sends::{offset, pipeline};
@@ -13,6 +14,15 @@ use super::{TOPIC, heartbeat, pull, send, until_served};
 use crate::delivery::admin;
 
 const SYSTEM_BUSY: i32 = 2;
+
+/// The sum of a metric's series that have these labels.
+pub(super) async fn labelled(node: &Node, name: &str, labels: &str) -> f64 {
+    let metrics = http::get_async(node.addresses.metrics, "/metrics").await.expect("the metrics");
+    let samples = http::samples(&metrics);
+
+    let found = samples.filter(|(series, _)| series.starts_with(name) && series.contains(labels));
+    found.map(|(_, value)| value).sum()
+}
 
 async fn connect_as(secured: &Secured, user: &str) -> Connection {
     let connection = Connection::open(secured.cluster.nameservers[0].address).await;
@@ -39,7 +49,7 @@ async fn a_burst_of_ten_times_the_quota_is_delayed_and_stored_in_order() {
 
     let began = Instant::now();
     let responses = pipeline(&mut producer, vec![send(TOPIC, "row"); 500]).await;
-    assert!(began.elapsed() >= Duration::from_secs(1), "the burst was not delayed");
+    assert!(began.elapsed() >= Duration::from_millis(500), "the burst was not delayed");
 
     assert_eq!(Vec::from_iter(responses.iter().map(offset)), Vec::from_iter((0..500).map(Some)));
     cluster.finish().await;
@@ -54,6 +64,8 @@ async fn the_quota_of_a_user_covers_its_clients_and_no_others() {
     // None of them has sent a heartbeat, so the broker knows no client id.
     connect_as(&secured, "data").await.ok(send(TOPIC, &body)).await;
     let mut restarted = connect_as(&secured, "data").await;
+    // The debt of its sends does not hold up its deliveries, which have their own.
+    assert_eq!(records(restarted.ok(pull(0)).await.body).len(), 1);
     for request in [send(TOPIC, "x"), pull(0)] {
         let refused = restarted.call(request).await;
         assert!(refused.code == SYSTEM_BUSY && refused.remark.contains("user data"), "{refused:?}");
@@ -63,12 +75,12 @@ async fn the_quota_of_a_user_covers_its_clients_and_no_others() {
     other.ok(send(TOPIC, "abc")).await;
     assert_eq!(records(other.ok(pull(0)).await.body).len(), 2);
 
-    for (series, bytes) in [
-        (r#"raftmq_user_sent_bytes_total{user="data"}"#, 1000.0),
-        (r#"raftmq_user_sent_bytes_total{user="shop"}"#, 3.0),
-        (r#"raftmq_user_delivered_bytes_total{user="shop"}"#, 1003.0),
-    ] {
-        assert_eq!(secured.cluster.nodes[0].metric(series).await.ok(), Some(bytes), "{series}");
+    for (direction, user, bytes) in
+        [("sent", "data", 1000.0), ("sent", "shop", 3.0), ("delivered", "shop", 1003.0)]
+    {
+        let name = format!("raftmq_user_{direction}_bytes_total");
+        let counted = labelled(&secured.cluster.nodes[0], &name, &format!("user=\"{user}\"")).await;
+        assert!((counted - bytes).abs() < 0.5, "{name} of {user}: {counted}");
     }
 
     secured.admin("updateQuota -u data").await;

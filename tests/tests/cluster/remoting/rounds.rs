@@ -17,6 +17,7 @@ use tests::security::{Secured, secret_key};
 use tests::{Cluster, eventually, mqadmin};
 use tonic::transport::Endpoint;
 
+use super::quotas::labelled;
 use super::sends::{offset, pipeline, stored};
 use super::{TOPIC, open_served, send, until_served};
 
@@ -115,8 +116,8 @@ async fn a_quota_refuses_only_its_own_sends_of_a_round() {
     let mut observer = Connection::open(cluster.nameservers[0].address).await;
     assert_eq!(stored(&mut observer, 0).await, admitted);
 
-    let refused = r#"raftmq_calls_total{rpc="send",code="42900"}"#;
-    assert!(cluster.leader().await.0.metric(refused).await.expect("refusals are counted") > 0.0);
+    let leader = cluster.leader().await.0;
+    assert!(labelled(&leader, "raftmq_calls_total", r#"rpc="send",code="42900""#).await > 0.0);
     cluster.finish().await;
 }
 

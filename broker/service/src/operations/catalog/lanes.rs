@@ -12,6 +12,8 @@ use crate::replica::Error;
 
 /// Maximum lanes of one base. Each is evaluated for every message that the base reads.
 const MAX_LANES: usize = 16;
+const ORDERED_OR_BOUND: &str =
+    "neither a lane nor its base can be ordered, or be bound to lite topics";
 
 impl CatalogOps {
     /// A copy from another broker group was checked there.
@@ -36,17 +38,19 @@ fn conflict(state: &State, put: &PutGroupSpec) -> Option<&'static str> {
         && new.as_ref().is_none_or(|new| new.base != stored.base)
     {
         if !stored.is_deleted {
-            return Some("keeps its base until it is deleted");
+            return Some("a lane keeps its base until it is deleted");
         }
         if state.lane_has_messages(group) {
-            return Some("was deleted, and is still returning its messages; try again");
+            return Some(
+                "the deleted lane of this name is still returning its messages; try again",
+            );
         }
     }
 
     let is_fifo = put.config.as_ref().is_some_and(|config| config.value.fifo);
     let is_bound = put.attributes.as_ref().is_some_and(|part| part.value.bind_topic.is_some());
     if (is_fifo || is_bound) && (new.is_some() || lane_count(state, group) > 0) {
-        return Some("and its base can neither be ordered nor be bound to lite topics");
+        return Some(ORDERED_OR_BOUND);
     }
 
     new_lane_conflict(state, put, &new.filter(|_| old.is_none())?.base)
@@ -67,17 +71,17 @@ fn new_lane_conflict(
     if state.level() < level::LANES_AND_USER_QUOTAS {
         Some("needs feature level 12; upgrade all replicas of the broker group first")
     } else if state.catalog.lanes.get(base).is_some() || lane_count(state, group) > 0 {
-        Some("cannot have lanes of its own")
+        Some("a consumer group cannot be a lane and have lanes of its own")
     } else if lane_count(state, base) >= MAX_LANES {
-        Some("would be one too many: a base has at most 16 lanes")
+        Some("the base has 16 lanes, which is the limit")
     } else if is_fifo(base) || topics(base).any(|topic| state.needs_order(base, topic)) {
-        Some("is refused, because its base consumes in order")
+        Some("the base consumes in order, which a lane would break")
     } else if (is_fifo(group) && put.config.is_none())
         || state.bound_topic(base).or(state.bound_topic(group)).is_some()
     {
-        Some("and its base can neither be ordered nor be bound to lite topics")
+        Some(ORDERED_OR_BOUND)
     } else if state.catalog.lanes.get(group).is_none() && topics(group).next().is_some() {
-        Some("must be a new consumer group, and this one has consumed; delete it first")
+        Some("this consumer group has consumed, and a lane starts without offsets; delete it first")
     } else {
         None
     }

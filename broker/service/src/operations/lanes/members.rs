@@ -42,7 +42,8 @@ impl LaneOps {
 
     /// The filters of the members that have subscribed. A disabled lane counts as having none.
     pub(crate) fn subscribed_filters(&self, key: &SubscriptionKey) -> Vec<Filter> {
-        if !self.view.is_enabled(&key.group) {
+        // A rollout remembers the filter of a pop for a while after its member has left.
+        if !self.view.is_enabled(&key.group) || self.clients.member_ids(&key.group).is_empty() {
             return Vec::new();
         }
 

@@ -54,7 +54,7 @@ impl LaneOps {
             }
 
             // A classic member's pulls take every message until it reports a rebalance.
-            let mut filters = self.subscribed_filters(&key);
+            let mut filters = self.rollouts.present_filters(&key);
             if filters.is_empty() || !(filters.contains(filter) || takes_all(filter)) {
                 filters.insert(0, filter.clone());
             }

@@ -37,7 +37,7 @@ impl QuotaOps {
 
         let began = Instant::now();
         let until = began + MAX_READ_DELAY.min(deadline.saturating_duration_since(began) / 2);
-        while let Some(debt) = self.buckets.debt(&quotas, Load::default(), Instant::now()) {
+        while let Some(debt) = self.deliveries.debt(&quotas, Load::default(), Instant::now()) {
             // A bucket must hold a part of a token, so it is not enough that the debt is paid.
             let paid_at = Instant::now() + debt.time + Duration::from_millis(1);
             if paid_at > until {
@@ -51,7 +51,7 @@ impl QuotaOps {
     /// Fails if a bucket of the consumer is in debt. Deliveries are charged only afterwards.
     pub(crate) fn check_quotas(&self, consumer: Consumer<'_>) -> Result<(), Error> {
         let quotas = self.of_consumer(consumer.group, consumer.client);
-        let Some(debt) = self.buckets.debt(&quotas, Load::default(), Instant::now()) else {
+        let Some(debt) = self.deliveries.debt(&quotas, Load::default(), Instant::now()) else {
             return Ok(());
         };
 
@@ -67,7 +67,7 @@ impl QuotaOps {
     /// Charges for delivered messages, and counts them for their user.
     pub(crate) fn charge_delivery(&self, consumer: Consumer<'_>, load: Load) {
         let Consumer { group, client, .. } = consumer;
-        self.buckets.charge(&self.of_consumer(group, client), load, Instant::now());
+        self.deliveries.charge(&self.of_consumer(group, client), load, Instant::now());
 
         if let Some(user) = client.and_then(|client| self.user_of(client.as_str())) {
             self.replica.metrics.users.delivered(user, load.bytes);
@@ -83,7 +83,7 @@ impl QuotaOps {
     ) -> bool {
         let quotas = self.applicable(|| QuotaTarget::Topic(topic.clone()), client);
         let earlier = Load { messages: (sends as u64).saturating_sub(1), bytes: 0 };
-        self.buckets.debt(&quotas, earlier, Instant::now()).is_some()
+        self.sends.debt(&quotas, earlier, Instant::now()).is_some()
     }
 
     /// Charges a send to the quotas of the topic, the client and its user. Returns how long it should
@@ -101,7 +101,7 @@ impl QuotaOps {
         }
 
         let max_debt = if may_burst() { MAX_BURST } else { Duration::ZERO };
-        self.buckets.take(&quotas, load, max_debt, Instant::now()).map_err(Error::QuotaExceeded)
+        self.sends.take(&quotas, load, max_debt, Instant::now()).map_err(Error::QuotaExceeded)
     }
 
     /// Charges imported messages with bodies of these lengths to what producers leave of the topic's
@@ -113,7 +113,7 @@ impl QuotaOps {
         loop {
             let quotas = self.view.quotas_of([QuotaTarget::Topic(topic.clone())]);
             let now = Instant::now();
-            let charged = self.buckets.take_overflow(&quotas, load, now);
+            let charged = self.sends.take_overflow(&quotas, load, now);
             if charged.is_ok() || now >= until {
                 return charged.map_err(Error::QuotaExceeded);
             }

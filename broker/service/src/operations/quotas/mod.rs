@@ -19,11 +19,19 @@ pub struct QuotaOps {
     replica: Arc<Replica>,
     view: View,
     catalog: Arc<CatalogOps>,
-    buckets: Buckets,
+    /// Each direction has its own buckets, or the debt of a user's sends would starve its consumers.
+    sends: Buckets,
+    deliveries: Buckets,
 }
 
 impl QuotaOps {
     pub(super) fn new(replica: Arc<Replica>, catalog: Arc<CatalogOps>) -> Self {
-        Self { buckets: Buckets::default(), view: replica.view.clone(), replica, catalog }
+        Self {
+            sends: Buckets::default(),
+            deliveries: Buckets::default(),
+            view: replica.view.clone(),
+            replica,
+            catalog,
+        }
     }
 }

@@ -158,7 +158,7 @@ fn the_owner_of_a_stored_message_outlasts_later_changes() {
 #[test]
 fn filters_win_over_percentages_and_a_key_keeps_its_lane_when_the_share_grows() {
     let [first, second] = ["a-percent", "b-filter"].map(|name| name.parse().unwrap());
-    let mut script = Script::with_messages(0);
+    let mut script = Script::with_queues(1);
     script.execute_all(vec![
         put_lane(&first, None, Some(5)),
         put_lane(&second, Some("TAGS = 'grey'"), None),
@@ -196,6 +196,8 @@ fn a_closing_lane_returns_each_unfinished_message_once_and_keeps_nothing() {
     // A member finishes one after the leader has looked, and the command is repeated.
     script.acks(&[handle(&granted[0])]);
     script.execute_all(vec![give_back(6, &[2, 3, 5]), give_back(6, &[2, 3, 5])]);
+    let Command::CommitOffset(stale) = commit(0, 2) else { unreachable!("it is a commit") };
+    script.execute(Command::RewindOffset(stale));
     assert_eq!((lag(&script, &base()), lag(&script, &group())), (2, 0));
 
     script.execute(change(LaneChange::Tidy));

@@ -32,12 +32,14 @@ impl Catalog {
         self.lane_in(group, topic).is_some() && self.lanes.state(group, topic).is_none()
     }
 
+    pub(crate) fn is_open_lane(&self, group: &ConsumerGroup, topic: TopicId) -> bool {
+        self.lanes.state(group, topic) == Some(LaneState::Open)
+    }
+
     /// Who gets a message that is sent again to a consumer group: the base of a lane that is not open.
     pub(crate) fn recipient(&self, group: ConsumerGroupId, topic: TopicId) -> ConsumerGroupId {
         let name = self.groups.name(group);
-        let is_open = || self.lanes.state(name, topic) == Some(LaneState::Open);
-
-        let lane = self.lane_in(name, topic).filter(|_| !is_open());
+        let lane = self.lane_in(name, topic).filter(|_| !self.is_open_lane(name, topic));
         lane.and_then(|lane| self.groups.id(&lane.base)).unwrap_or(group)
     }
 }

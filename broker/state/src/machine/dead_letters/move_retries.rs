@@ -36,6 +36,10 @@ impl DeadLetterApplier<'_> {
             if next >= held.end || !self.move_retry(at, group, (topic, QUEUE, next), retry)? {
                 break;
             }
+            // A member of a lane may come back with an older offset.
+            if self.catalog.lanes.get(&c.group).is_some() {
+                self.dead_letters.withdraw(self.core, (topic, QUEUE, next));
+            }
             count += 1;
             next = next.next();
         }

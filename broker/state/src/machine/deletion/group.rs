@@ -97,6 +97,9 @@ impl State {
 
             self.reset_group_settings(id, group);
             id
+        } else if options.lane.is_some() || self.catalog.lanes.get(&group).is_some() {
+            // Only a specification changes a lane.
+            return Err(Rejection::LaneNotClosed);
         } else {
             self.catalog.ensure_group(&mut self.core, &group)?
         };

@@ -4,6 +4,7 @@ use prost::Message as _;
 use proto::admin::GroupOptions;
 use proto::{ConsumerGroup, QueueId, QueueOffset};
 
+use crate::machine::base::keys::purge;
 use crate::machine::base::{Effect, Outcome, Rejection};
 use crate::machine::catalog::QuotaTarget;
 use crate::machine::lanes::{Division, Lane, LaneState};
@@ -29,6 +30,7 @@ impl State {
             ..GroupOptions::default()
         };
         self.reset_group_settings(id, group.clone());
+        purge::lite_subscriptions(&mut self.core.batch, id);
         self.catalog.remove_quota(&mut self.core, &QuotaTarget::Group(group.clone()));
         self.catalog.group_options.put(&mut self.core.batch, id.0, &options.encode_to_vec());
         self.catalog.index_lane(group);

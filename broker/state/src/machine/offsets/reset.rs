@@ -40,6 +40,12 @@ impl OffsetApplier<'_> {
         let group = self.catalog.groups.id(&c.group).expect("the commit created it");
         let (topic, known) = self.catalog.topics.find(&c.topic).expect("the commit found it");
         let to = c.offset.max(known.head(c.queue).expect("the commit found it").min);
+
+        // A member that still runs commits its old offset, and those messages were returned to the base.
+        if self.catalog.lanes.get(&c.group).is_some() && !self.catalog.is_open_lane(&c.group, topic)
+        {
+            return Outcome::OffsetCommitted { offset: committed };
+        }
         if to < committed {
             self.reset_queue(at, (group, topic, c.queue), to, false);
             let group = c.group.clone();

@@ -52,7 +52,9 @@ impl State {
         }
         let topic = self.catalog.topics.id(name)?;
 
-        let (is_lane, division) = match self.catalog.lane_in(group, topic) {
+        // A deleted lane does not even read its retries.
+        let deleted = || lanes.get(group).filter(|lane| lane.is_deleted);
+        let (is_lane, division) = match self.catalog.lane_in(group, topic).or_else(deleted) {
             Some(lane) => (true, lanes.division(&lane.base, topic).cloned().unwrap_or_default()),
             None => (false, Arc::clone(lanes.division(group, topic)?)),
         };

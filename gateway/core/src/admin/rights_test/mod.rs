@@ -92,6 +92,8 @@ const CLUSTER_WIDE: &[&str] = &[
 const HARMLESS: &[&str] = &[
     // The only kind without a right on the cluster ignores it.
     "GetTraffic.group",
+    // A deletion of the settings reads only the name of the consumer group.
+    "PutGroupOptions.options.lane.base",
     // It selects among the deliveries of the consumer group.
     "ListInFlight.topic",
     // They select among the dead letters of the consumer group.
