@@ -11,7 +11,7 @@ from .applications import RunningConsumer, RunningProducer
 from .catalog import ALL, CONCURRENT, GO, GRPC_JAVA, GRPC_PYTHON, JAVA_4, JAVA_5, LITE, PUSH, SIMPLE
 from .drivers import Drivers
 from .history import ConsumerLog, History, Message
-from .script import Consumer, Event, Kill, Script, Start, Topic
+from .script import Consumer, Event, Kill, Plan, Script, Start, Topic
 from .servers import FIRST, FURTHER, QUEUES
 from .servers.raftmq import RaftMq
 
@@ -34,14 +34,11 @@ KINDS = (
     (GRPC_JAVA, PUSH),
     (GRPC_PYTHON, SIMPLE),
 )
-BASE_PLAN = {Event.BEGINNING: (Start({TOPIC.name: ALL}),)}
-LANE_PLAN = {Event.ROLLING_DEPLOY: (Start({TOPIC.name: ALL}, fail_tag="c"),), Event.ROLLBACK: (Kill(),)}
-# By base.
-LANES = {
-    Consumer(library, kind, "base", BASE_PLAN).name: Consumer(library, kind, "lane", LANE_PLAN)
-    for library, kind in KINDS
-}
+BASE_PLAN: Plan = {Event.BEGINNING: (Start({TOPIC.name: ALL}),)}
+LANE_PLAN: Plan = {Event.ROLLING_DEPLOY: (Start({TOPIC.name: ALL}, fail_tag="c"),), Event.ROLLBACK: (Kill(),)}
 BASES = tuple(Consumer(library, kind, "base", BASE_PLAN) for library, kind in KINDS)
+# By the name of the base.
+LANES = {base.name: Consumer(base.library, base.kind, "lane", LANE_PLAN) for base in BASES}
 SCRIPT = Script("canary", (TOPIC,), BASES, [])
 
 
