@@ -5,8 +5,8 @@
 //! value  version 8
 //! ```
 //! Kinds: 0 a consumer group's settings; 1 whether it is enabled; 2 to 4 the quota of a topic, a
-//! consumer group and a client; 5 a topic's retention. Written by PutSetting, and deleted with the
-//! setting's subject.
+//! consumer group and a client; 5 a topic's retention; 6 the quota of a user. Written by PutSetting,
+//! and deleted with the setting's subject.
 
 use std::ops::ControlFlow;
 
@@ -56,7 +56,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_setting_survives_the_store(kind in 0..6_usize, name in "\\PC{0,40}") {
+        fn a_setting_survives_the_store(kind in 0..SettingKind::ALL.len(), name in "\\PC{0,40}") {
             let of = SettingKey { kind: SettingKind::ALL[kind], name };
             prop_assert_eq!(parse_key(&key(&of)), Some(of));
         }
@@ -73,6 +73,6 @@ mod tests {
             let of = SettingKey { kind, name: "audit".into() };
             assert_eq!(key(&of), [&[0x44, number], &b"audit"[..]].concat());
         }
-        assert_eq!(SettingKind::from_number(6), None);
+        assert_eq!(SettingKind::from_number(7), None);
     }
 }
