@@ -1,5 +1,6 @@
 //! Applies the commands of lanes, and the changes of consumer groups that concern them.
 
+use proto::lite::is_lite;
 use proto::v2::FilterExpression;
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp, Topic, queues, remoting};
 
@@ -255,8 +256,10 @@ impl State {
             return;
         }
 
+        // Lanes do not divide lite topics, whose queue ids are far too high for a list by queue.
+        let rewound = queues.iter().filter(|reset| reset.to < reset.from && !is_lite(reset.queue));
         self.edit_division(base, topic, |division| {
-            for reset in queues.iter().filter(|reset| reset.to < reset.from) {
+            for reset in rewound {
                 division.replay_below(reset.queue, reset.from);
             }
         });

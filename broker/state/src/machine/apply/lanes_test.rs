@@ -3,14 +3,15 @@
 use prost::Message as _;
 use proto::admin::{GroupOptions, LaneSpec};
 use proto::encoded_message::borrowed::BorrowedMessage;
+use proto::lite::FIRST_QUEUE;
 use proto::v2::{self, FilterExpression};
 use proto::{ConsumerGroup, QueueId, QueueOffset, Timestamp};
 
-use super::script::{Script, commit, group, handle, message, topic};
+use super::script::{Script, commit, config, group, handle, message, put_topic, topic};
 use crate::machine::lanes::{ChangeLanes, HastenRetries, LaneChange, LaneReturn, RemoveLane};
 use crate::machine::{
-    Command, CommitOffset, DeleteGroup, Outcome, PutGroupSpec, PutQuota, Quota, QuotaTarget,
-    Rejection, ResetOffsets, ResetTo, TimerId, Versioned,
+    Append, Command, CommitOffset, DeleteGroup, LiteCommand, Outcome, PutGroupSpec, PutQuota,
+    Quota, QuotaTarget, Rejection, ResetOffsets, ResetTo, TimerId, TopicConfig, Versioned,
 };
 
 const QUEUE: QueueId = QueueId(0);
@@ -229,6 +230,26 @@ fn a_reset_of_the_base_replays_the_messages_of_its_lanes_too() {
     script.execute_all(vec![commit_base(4), Command::ResetOffsets(reset)]);
 
     assert_eq!([3, 4].map(|offset| owner_of_grey(&script, offset)), ["audit base", "audit"]);
+}
+
+#[test]
+fn a_reset_in_a_lite_topic_leaves_the_lanes_as_they_are() {
+    let mut script = opened();
+    let accepts = vec![v2::MessageType::Normal, v2::MessageType::Lite];
+    let append = Append { topic: topic(), queue: QUEUE, messages: vec![message("hello")] };
+    script.execute_all(vec![
+        put_topic(topic().as_str(), TopicConfig { accepts, ..config(1, 100) }),
+        Command::Lite(LiteCommand::Append { lite_topic: "a".parse().unwrap(), append }),
+    ]);
+    let before = script.state.catalog.lanes.divisions().clone();
+
+    for to in [ResetTo::End, ResetTo::Begin] {
+        let reset = ResetOffsets { group: base(), topic: topic(), queues: vec![(FIRST_QUEUE, to)] };
+        let outcome = script.execute(Command::ResetOffsets(reset));
+        assert!(matches!(outcome, Outcome::OffsetsReset { .. }), "{outcome:?}");
+    }
+
+    assert_eq!(script.state.catalog.lanes.divisions(), &before);
 }
 
 #[test]
